@@ -68,7 +68,8 @@ func firstRow(rows pgxRows, err error) *storedRow {
 		row.values, err = rows.Values()
 	}
 	rows.Close() // before Err, which is final only afterwards
-	if row.err = err; err == nil {
+	row.err = err
+	if err == nil {
 		row.err = rows.Err()
 	}
 	return row
@@ -104,7 +105,8 @@ func (r *storedRow) Next(dest []driver.Value) (err error) {
 		return io.EOF
 	}
 	for i, value := range r.values {
-		if dest[i], err = driver.DefaultParameterConverter.ConvertValue(value); err != nil { // such as int32 and numeric
+		dest[i], err = driver.DefaultParameterConverter.ConvertValue(value) // such as int32 and numeric
+		if err != nil {
 			return err
 		}
 	}

@@ -69,10 +69,12 @@ func NewTable(d Dialect, n Names) (*Table, error) {
 	}
 	t.table = strings.Join(parts, ".")
 	var err error
-	if t.key, err = d.quote("key column", n.Key); err != nil {
+	t.key, err = d.quote("key column", n.Key)
+	if err != nil {
 		return nil, err
 	}
-	if t.fence, err = d.quote("fence column", n.Fence); err != nil {
+	t.fence, err = d.quote("fence column", n.Fence)
+	if err != nil {
 		return nil, err
 	}
 	if d.same(t.key, t.fence) {
@@ -81,7 +83,8 @@ func NewTable(d Dialect, n Names) (*Table, error) {
 	if n.Holder == "" {
 		return t, nil
 	}
-	if t.holder, err = d.quote("holder column", n.Holder); err != nil {
+	t.holder, err = d.quote("holder column", n.Holder)
+	if err != nil {
 		return nil, err
 	}
 	if d.same(t.holder, t.key) || d.same(t.holder, t.fence) {

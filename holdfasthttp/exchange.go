@@ -53,7 +53,8 @@ func (m *idempotency) serveOnce(w http.ResponseWriter, r *http.Request, key stri
 		return
 	}
 	var err error
-	if x.payload, err = fingerprintOf(r, body); err != nil {
+	x.payload, err = fingerprintOf(r, body)
+	if err != nil {
 		x.uncomparable(err, "The server can't check the Idempotency-Key of this request.")
 		return
 	}

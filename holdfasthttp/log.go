@@ -21,7 +21,8 @@ func (l *failureLog) logger() *slog.Logger { return cmp.Or(l.log, slog.Default()
 func (l *failureLog) add(message string, cause error) {
 	l.mu.Lock()
 	skipped, isDue := l.skipped, time.Since(l.loggedAt) >= time.Second
-	if l.skipped++; isDue {
+	l.skipped++
+	if isDue {
 		l.loggedAt, l.skipped = time.Now(), 0
 	}
 	l.mu.Unlock()

@@ -155,7 +155,8 @@ func (a *activeKeys) releaseLater(k *keyState) {
 }
 
 func (a *activeKeys) releaseLocked(k *keyState) {
-	if k.users--; k.users == 0 {
+	k.users--
+	if k.users == 0 {
 		delete(a.states, k.name)
 	}
 }

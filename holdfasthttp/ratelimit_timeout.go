@@ -55,8 +55,8 @@ type silenceWatch struct {
 	stepsSinceCloser     int
 }
 
-// isOverdue counts a step, and reports whether the check has waited for long enough.
-func (w *silenceWatch) isOverdue(now time.Time) bool {
+// step counts a step, and starts again if there was a sign of life.
+func (w *silenceWatch) step(now time.Time) {
 	w.steps++
 	w.stepsSinceCloser++
 	if closer := w.signs.closer.Load(); closer != w.closer {
@@ -65,8 +65,10 @@ func (w *silenceWatch) isOverdue(now time.Time) bool {
 	if served := w.signs.othersServed.Load(); served != w.othersServed && w.stepsSinceCloser <= (overloadTimeouts-1)*silenceSteps {
 		w.othersServed, w.since, w.steps = served, now, 0
 	}
-	return w.steps == silenceSteps
 }
+
+// isOverdue reports whether the check has waited for long enough.
+func (w *silenceWatch) isOverdue() bool { return w.steps == silenceSteps }
 
 // watch returns a context that is canceled when signs haven't changed for the timeout, or when only others have been
 // served for overloadTimeouts. The caller must call stop.
@@ -88,7 +90,8 @@ func (t *silenceTimer) watch(parent context.Context, signs *signsOfLife) (_ cont
 }
 
 func (t *silenceTimer) scheduleLocked() {
-	if t.isRunning = len(t.watches) > 0; t.isRunning {
+	t.isRunning = len(t.watches) > 0
+	if t.isRunning {
 		time.AfterFunc(t.timeout/silenceSteps, t.step)
 	}
 }
@@ -99,7 +102,8 @@ func (t *silenceTimer) step() {
 	defer t.mu.Unlock()
 	now := time.Now()
 	for w := range t.watches {
-		if w.isOverdue(now) {
+		w.step(now)
+		if w.isOverdue() {
 			delete(t.watches, w)
 			// The first step may have been a partial one.
 			time.AfterFunc(t.timeout-now.Sub(w.since), func() { w.cancel(context.DeadlineExceeded) })

@@ -113,7 +113,8 @@ func (r *recorder) countField(name string, values []string) {
 
 func (r *recorder) Write(p []byte) (int, error) {
 	r.WriteHeader(http.StatusOK)
-	if r.room -= int64(len(p)); r.room >= 0 {
+	r.room -= int64(len(p))
+	if r.room >= 0 {
 		r.resp.Body = append(r.resp.Body, p...)
 		return len(p), nil
 	}

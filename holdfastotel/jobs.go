@@ -62,7 +62,8 @@ func watchJob(m metric.Meter, job *watchedJob) (end func()) {
 		shared.Lock()
 		defer shared.Unlock()
 		g.jobs.Delete(job)
-		if g.count--; g.count > 0 {
+		g.count--
+		if g.count > 0 {
 			return
 		}
 		delete(shared.byMeter, m)

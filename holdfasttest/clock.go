@@ -99,7 +99,8 @@ func (c *clock) handle(srv *server.Server, peer *server.Peer, cmd string, args [
 // accessors need. The script stays atomic without that mutex: c.mu excludes all commands but blocking ones, and there
 // is no lag once the script has named a key of a blocking command.
 func (c *clock) prepareInScriptLocked(cmd string, args []string) {
-	if c.noteLocked(cmd, args); c.lag > 0 {
+	c.noteLocked(cmd, args)
+	if c.lag > 0 {
 		c.mini.Unlock()
 		defer c.mini.Lock()
 		c.ageLocked(cmd, args)

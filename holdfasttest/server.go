@@ -69,7 +69,8 @@ func Start() (*Server, error) {
 	if err := s.serve(!inBubble()); err != nil {
 		return nil, fmt.Errorf("holdfasttest: start the server: %w", err)
 	}
-	if s.addr = s.mini.Addr(); s.hasSocket() {
+	s.addr = s.mini.Addr()
+	if s.hasSocket() {
 		s.rdb = redis.NewClient(&redis.Options{Addr: s.addr})
 	} else {
 		s.bubbleAddr = newBubbleAddr()

@@ -109,7 +109,8 @@ func serveAsset(w http.ResponseWriter, r *http.Request, name string) {
 
 func (h *handler) overview(ctx context.Context, filter string, pageNumber int) page {
 	p := page{Filter: strings.TrimSpace(filter)}
-	if p.Waits, p.Err = h.client.Waits(ctx); p.Err != nil {
+	p.Waits, p.Err = h.client.Waits(ctx)
+	if p.Err != nil {
 		return p
 	}
 	p.List = h.list(ctx, p.Filter, pageNumber, p.Waits)

@@ -29,7 +29,8 @@ type scan struct {
 func (h *handler) scan(ctx context.Context, pattern string) *scan {
 	return h.scans.get(pattern, func() *scan {
 		s := &scan{Began: time.Now()}
-		if s.Incomplete = !h.collect(ctx, pattern, s); s.Incomplete {
+		s.Incomplete = !h.collect(ctx, pattern, s)
+		if s.Incomplete {
 			s.LacksJobs = !h.collect(inspect.WithOnlyJobs(ctx), pattern, s)
 		}
 		return s
@@ -46,7 +47,8 @@ func (h *handler) collect(ctx context.Context, pattern string, s *scan) bool {
 			return false
 		}
 		isFreeToken := info.Kind == holdfast.KindFencedLock && !info.Held() && info.Waiting() == 0 && info.Job == nil
-		if s.Err = cmp.Or(s.Err, err); err == nil && !isFreeToken {
+		s.Err = cmp.Or(s.Err, err)
+		if err == nil && !isFreeToken {
 			s.Locks = append(s.Locks, info)
 		}
 	}

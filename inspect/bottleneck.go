@@ -48,7 +48,8 @@ func (w Waits) Bottlenecks() []Bottleneck {
 		if !ok {
 			b = Bottleneck{Name: s.Name, Key: s.Key, Kind: s.Kind, Age: s.Age}
 		}
-		if b.Direct += s.Count; s.BehindWriter {
+		b.Direct += s.Count
+		if s.BehindWriter {
 			b.BehindWriter += s.Count
 		}
 		names[s.Key] = b
@@ -128,7 +129,8 @@ func limitsOfPermits(holds []LongHold, waits []SlowWait) map[string]string {
 		if h.Kind != "permit" {
 			continue
 		}
-		if holders[h.Key] += h.Count; waiting[h.Key] == nil {
+		holders[h.Key] += h.Count
+		if waiting[h.Key] == nil {
 			waiting[h.Key] = make(map[string]int)
 		}
 		counted := make(map[string]bool)

@@ -44,7 +44,8 @@ func (g *Group) newList(op string, shards []string) (*list, error) {
 			len(l.shards), size, maxShards, maxListBytes)
 	}
 	var err error
-	if l.text, err = json.Marshal(l.shards); err != nil {
+	l.text, err = json.Marshal(l.shards)
+	if err != nil {
 		return nil, fmt.Errorf("holdfast: %s %s: %w", op, errs.Quote(g.Name()), err)
 	}
 	l.id = digest(l.text)

@@ -135,7 +135,8 @@ func (s *allowQueues) leave(q *allowQueue, call *allowCall) (left, wasAsked bool
 	}
 	q.calls.Remove(call.item)
 	if call.isAsked {
-		if q.asked--; q.asked == 0 {
+		q.asked--
+		if q.asked == 0 {
 			q.cancel()
 		}
 	}

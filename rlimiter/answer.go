@@ -32,7 +32,8 @@ func (l *Limiter) parseAnswer(reply numbered.Reply) (answer, error) {
 	var nums [7]int64
 	for i, text := range strings.SplitN(detail, ",", len(nums)) {
 		var err error
-		if nums[i], err = strconv.ParseInt(text, 10, 64); err != nil {
+		nums[i], err = strconv.ParseInt(text, 10, 64)
+		if err != nil {
 			return answer{}, fmt.Errorf("%w: %s %s: the key holds a hash that is not a rate limiter; use another name",
 				errs.ErrInvalid, opAcquire, errs.Quote(l.Name()))
 		}

@@ -123,7 +123,8 @@ func queryMembers[T any](
 	results := make([]T, len(l.members))
 	var replies atomic.Int32
 	err := quorumError(l.need, forEachDetached(ctx, l.memberTimeout, len(l.members), func(ctx context.Context, i int) (err error) {
-		if results[i], err = query(l.members[i].lock, ctx); err == nil {
+		results[i], err = query(l.members[i].lock, ctx)
+		if err == nil {
 			replies.Add(1)
 		}
 		return err

@@ -96,7 +96,8 @@ func (s *holdSet) pruneLocked() {
 func (s *holdSet) setInnerScope(g *compositeHold, scope *owner.Scope) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if g.place.inner = scope; g.place.seq > 0 {
+	g.place.inner = scope
+	if g.place.seq > 0 {
 		put(&s.inner, scope.ID(), g)
 	}
 }
@@ -117,7 +118,8 @@ func (s *holdSet) removeLocked(g *compositeHold) {
 		s.deep.Remove(p.inDeep)
 	}
 	for id, e := range p.inNested {
-		if s.nested[id].Remove(e); s.nested[id].Len() == 0 {
+		s.nested[id].Remove(e)
+		if s.nested[id].Len() == 0 {
 			delete(s.nested, id)
 		}
 	}

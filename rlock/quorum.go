@@ -104,7 +104,8 @@ func Quorum(locks ...Locker) *QuorumLock {
 	if len(locks) == 0 {
 		l.err = errs.Invalid("a quorum lock has no members; pass one lock for each server")
 	}
-	if l.err = cmp.Or(l.err, l.checkSize("quorum lock")); l.err != nil {
+	l.err = cmp.Or(l.err, l.checkSize("quorum lock"))
+	if l.err != nil {
 		return l
 	}
 	l.err = checkIndependent(l.members)
@@ -230,7 +231,8 @@ func (l *QuorumLock) acquire(call compositeCall) (_ *Hold, err error) {
 	if owner.From(ctx) == nil { // one owner for all members
 		c.ctx = owner.WithInner(ctx, owner.NewInternal())
 	}
-	if c.caller = l.enqueue(ctx, &c.compositeCall); c.caller != nil {
+	c.caller = l.enqueue(ctx, &c.compositeCall)
+	if c.caller != nil {
 		c.queue = c.caller.queue
 	}
 	defer c.leaveQueue()

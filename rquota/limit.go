@@ -59,7 +59,8 @@ func Window(name string, n int64, period time.Duration) Limit {
 // Burst returns a copy of a [Rate] limit whose bucket holds n tokens, which is the largest cost that it admits at once.
 // n must be at least 1. Burst is valid only for a Rate.
 func (l Limit) Burst(n int64) Limit {
-	if l.burst = n; l.kind != bucket {
+	l.burst = n
+	if l.kind != bucket {
 		l.misuse = "a Window, Day or Month has no burst; use Rate"
 	}
 	return l

@@ -59,7 +59,8 @@ func (s *supervisor) wait(ctx context.Context, signals <-chan os.Signal) int {
 			for len(signals) > 0 {
 				s.forward(<-signals)
 			}
-			if s.onExit(); s.state == jobRunning {
+			s.onExit()
+			if s.state == jobRunning {
 				return s.run.exitCode()
 			}
 			poll = time.After(0)

@@ -63,7 +63,8 @@ func (t *Table) Remove(name string, a Access) Hold {
 		return nil
 	}
 	h := taken.holds[0]
-	if taken.holds = taken.holds[1:]; len(taken.holds) == 0 {
+	taken.holds = taken.holds[1:]
+	if len(taken.holds) == 0 {
 		delete(t.taken, name)
 		close(taken.freed)
 	}

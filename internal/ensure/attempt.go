@@ -85,7 +85,8 @@ var errGoexit = errors.New("holdfast: a function of Ensure, or the observer, cal
 func (e *ensurer[T]) createInto(ctx context.Context, a *attempt[T]) {
 	a.state, a.err = attemptCallerFailed, errGoexit // unless create returns
 	defer e.recoverInto(a)
-	if a.value, a.err = e.create(ctx); a.err == nil {
+	a.value, a.err = e.create(ctx)
+	if a.err == nil {
 		a.state = attemptCreated
 	}
 }

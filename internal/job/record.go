@@ -94,7 +94,8 @@ func (r *record) start(due, following time.Time, holder string) {
 
 // interrupt notes that a run has ended without an outcome, so it is due again at once.
 func (r *record) interrupt() {
-	if r.runner = ""; r.backoff == 0 {
+	r.runner = ""
+	if r.backoff == 0 {
 		r.next = r.earliest
 	}
 }

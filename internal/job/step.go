@@ -132,7 +132,8 @@ func (p *process) delay(s *state) time.Duration {
 // write stores the record of s, and retries for the command timeout.
 func (p *process) write(ctx context.Context, h hold.Impl, s *state) error {
 	r, now := &s.record, s.now()
-	if r.lease = p.svc.Lease; !r.next.IsZero() {
+	r.lease = p.svc.Lease
+	if !r.next.IsZero() {
 		r.afterNext = p.Next(r.next)
 	}
 	keep := max(p.Next(p.Next(now)).Sub(now), 0) + keptAfter

@@ -43,7 +43,7 @@ func (e *entry) nextAttemptLocked(now time.Time, reentrant *waiter) (*command, t
 	switch {
 	case due == nil:
 		return nil, wakeAt
-	case !e.hasTurnLocked(due):
+	case !e.requestTurnLocked(due):
 		return nil, earliest(wakeAt, now.Add(e.svc.Waits.Poll))
 	case due.id == lineFair:
 		return e.fairCommandLocked(now, due), time.Time{}
@@ -53,9 +53,9 @@ func (e *entry) nextAttemptLocked(now time.Time, reentrant *waiter) (*command, t
 	return e.acquireCommandLocked(now, due.Next(now, e.needBeforeAcquireLocked())), time.Time{}
 }
 
-// hasTurnLocked reports whether the attempt of l may be sent now. If not, the sender is woken when it may. An attempt
+// requestTurnLocked asks the gate whether the attempt of l may be sent now. If not, the sender is woken when it may. An attempt
 // is new work unless the client has a claim or a ticket that others wait for.
-func (e *entry) hasTurnLocked(l *line) bool {
+func (e *entry) requestTurnLocked(l *line) bool {
 	hasTicket := l.ticket != nil || l.contender.IsQueued() || l.id == lineFair && l.blocking > 0 && l.lastSent > 0
 	if e.claim.owned || hasTicket {
 		return true

@@ -34,7 +34,11 @@ func (e *entry) warnSlowWaitersLocked(now time.Time) {
 		return
 	}
 	toWarn, toWarnLater := &e.active.waiters.toWarn, &e.active.waiters.toWarnLater
-	for w := toWarn.first(); w != nil && e.isDueLocked(now, w.req.start.Add(deadlockWarnAfter)); w = toWarn.first() {
+	for w := toWarn.first(); w != nil; w = toWarn.first() {
+		if at := w.req.start.Add(deadlockWarnAfter); now.Before(at) {
+			e.setTimerLocked(now, at)
+			break
+		}
 		toWarn.dropFirst()
 		if g := e.lastingBlockerLocked(w); g != nil && g.callSite == w.req.callSite && e.liveEnclosingLocked(&w.req.scope) == nil {
 			toWarnLater.push(w)
@@ -42,7 +46,11 @@ func (e *entry) warnSlowWaitersLocked(now time.Time) {
 			e.warnSelfDeadlockLocked(now, &w.req, g.callSite)
 		}
 	}
-	for w := toWarnLater.first(); w != nil && e.isDueLocked(now, w.req.start.Add(sameLineWarnAfter)); w = toWarnLater.first() {
+	for w := toWarnLater.first(); w != nil; w = toWarnLater.first() {
+		if at := w.req.start.Add(sameLineWarnAfter); now.Before(at) {
+			e.setTimerLocked(now, at)
+			break
+		}
 		toWarnLater.dropFirst()
 		if g := e.lastingBlockerLocked(w); g != nil {
 			e.warnSelfDeadlockLocked(now, &w.req, g.callSite)

@@ -90,7 +90,8 @@ func (e *entry) subscribeLocked(l *line, channel string) {
 func (e *entry) onNotified(l *line) {
 	e.lock()
 	defer e.unlock()
-	if l.notified = true; l.blocking > 0 { // also for a caller that joins before the sender has seen the line empty
+	l.notified = true
+	if l.blocking > 0 { // also for a caller that joins before the sender has seen the line empty
 		e.wakeSenderLocked()
 	}
 }

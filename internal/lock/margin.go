@@ -67,7 +67,11 @@ func (s *lapsedSet) grants() []lapsedGrant {
 
 // endMarginsLocked ends the margins that have passed, and sets the timer for the next.
 func (e *entry) endMarginsLocked(now time.Time) {
-	for e.lapsed != nil && e.isDueLocked(now, now.Add(e.lapsed.soonest.untilMarginEnd(now))) {
+	for e.lapsed != nil {
+		if at := now.Add(e.lapsed.soonest.untilMarginEnd(now)); now.Before(at) {
+			e.setTimerLocked(now, at)
+			break
+		}
 		lapsed := e.lapsed
 		lapsed.soonest = nil
 		for _, g := range lapsed.list() {

@@ -153,10 +153,19 @@ func (e *entry) withdrawFromOpsLocked(now time.Time, w *waiter) bool {
 // timeOutOpsLocked wakes the callers that have waited for the command timeout. Their operations stay.
 func (e *entry) timeOutOpsLocked(now time.Time) {
 	for _, op := range e.pending {
-		if e.isDueLocked(now, op.timeoutAt) && e.isDueLocked(now, e.postponeLocked(op.timeoutAt)) {
-			op.timeoutAt = time.Time{}
-			op.done <- errOpTimeout
+		at := op.timeoutAt
+		if at.IsZero() {
+			continue
 		}
+		if !now.Before(at) {
+			at = e.postponeLocked(at)
+		}
+		if now.Before(at) {
+			e.setTimerLocked(now, at)
+			continue
+		}
+		op.timeoutAt = time.Time{}
+		op.done <- errOpTimeout
 	}
 }
 

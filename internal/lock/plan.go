@@ -114,7 +114,7 @@ func (e *entry) planLocked(now time.Time) (*command, time.Time) {
 		return e.updateCommandLocked(now), time.Time{}
 	case state == claimUncertain:
 		if w := e.takeoverLocked(now); w != nil {
-			if !w.req.isResume() && !e.hasTurnLocked(w.line) {
+			if !w.req.isResume() && !e.requestTurnLocked(w.line) {
 				return nil, now.Add(e.svc.Waits.Poll)
 			}
 			return e.acquireCommandLocked(now, w), time.Time{}

@@ -101,7 +101,11 @@ func (e *entry) syncReentriesLocked(now time.Time) {
 		return
 	}
 	unsynced := &e.grants.index.unsynced
-	for g := unsynced.first(); g != nil && e.isDueLocked(now, g.since.Add(reentrySyncDelay)); g = unsynced.first() {
+	for g := unsynced.first(); g != nil; g = unsynced.first() {
+		if at := g.since.Add(reentrySyncDelay); now.Before(at) {
+			e.setTimerLocked(now, at)
+			break
+		}
 		unsynced.dropFirst()
 		if g.state == grantLocal {
 			e.grants.activate(g)

@@ -94,7 +94,8 @@ func parseList(reply script.Reply, kind commandKind) result {
 			res.missing = append(res.missing, text)
 		}
 	}
-	if res.isString = res.code == codeString; res.isString && kind == cmdAcquire {
+	res.isString = res.code == codeString
+	if res.isString && kind == cmdAcquire {
 		res.code = codeBusy
 	} else if res.isString {
 		res.code = codeNotHeld

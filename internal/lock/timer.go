@@ -45,23 +45,14 @@ func (e *entry) onTimer() {
 	e.syncReentriesLocked(now)
 }
 
-// isDueLocked reports whether at has come. If it lies in the future, the timer is set for it. A zero time is
-// never due.
-func (e *entry) isDueLocked(now, at time.Time) bool {
-	if now.Before(at) {
-		e.setTimerLocked(now, at)
-		return false
-	}
-	return !at.IsZero()
-}
-
 // scheduleClosedCheckLocked runs checkClosed once per poll interval while a local hold blocks the waiters.
 func (e *entry) scheduleClosedCheckLocked(now time.Time) {
 	if e.waiterCountLocked() == 0 {
 		return
 	}
 	head, poll := e.active.waiters.anyWaiter(), e.svc.Waits.Poll
-	if !e.isDueLocked(now, latest(e.active.closedCheckAt, head.req.start).Add(poll)) {
+	if at := latest(e.active.closedCheckAt, head.req.start).Add(poll); now.Before(at) {
+		e.setTimerLocked(now, at)
 		return
 	}
 	e.active.closedCheckAt = now

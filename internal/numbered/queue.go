@@ -172,7 +172,8 @@ func (q *queue) next(limit int) (ops []*pendingOp, s *script.Script) {
 func (q *queue) addedLocked(p *pendingOp, item *list.Element) {
 	p.queued = item
 	q.countUndoLocked(p, 1)
-	if q.work.Add(p.work); !p.work.IsNew() {
+	q.work.Add(p.work)
+	if !p.work.IsNew() {
 		q.continuing++
 	}
 }

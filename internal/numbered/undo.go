@@ -35,7 +35,8 @@ func (q *queue) countUndoLocked(p *pendingOp, delta int) {
 	if q.undos == nil {
 		q.undos = make(map[uint64]int)
 	}
-	if q.undos[p.Undoes] += delta; q.undos[p.Undoes] == 0 {
+	q.undos[p.Undoes] += delta
+	if q.undos[p.Undoes] == 0 {
 		delete(q.undos, p.Undoes)
 	}
 }

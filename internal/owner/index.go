@@ -118,7 +118,8 @@ func (x *index) refreshed() *index {
 			closed := late.closed.Load() // first, so that the scope of a closed set is final
 			scope := late.Scope()
 			next.merge(scope.index())
-			if next.open[late] = scope; closed {
+			next.open[late] = scope
+			if closed {
 				delete(next.open, late)
 			}
 		}

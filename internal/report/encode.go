@@ -24,7 +24,8 @@ func (s *Snapshot) encodeWaits(breakable bool) (p part) {
 		}
 		w, added := s.waitRecord(g, breakable), []Hold{}
 		for _, h := range g.inside[:min(len(g.inside), maxInside)] {
-			if w.Inside = append(w.Inside, h.ID); p.Hold(h.ID) == nil {
+			w.Inside = append(w.Inside, h.ID)
+			if p.Hold(h.ID) == nil {
 				added = append(added, s.holdRecord(&h))
 			}
 		}

@@ -47,7 +47,8 @@ func Do(ctx context.Context, l *lock.Lock, watches *Watches, keep time.Duration,
 	if options.Waits(false) {
 		return c.awaitAndRun(ctx, site, opts)
 	}
-	if c.hold, err = c.tryLock(ctx, site, opts); err != nil {
+	c.hold, err = c.tryLock(ctx, site, opts)
+	if err != nil {
 		return Outcome{}, err
 	}
 	return c.run(context.WithoutCancel(ctx))

@@ -43,7 +43,8 @@ func (ws *Watches) Join(lock *object.Object, channel string) (w *Watch, leave fu
 	return w, func() {
 		ws.mu.Lock()
 		defer ws.mu.Unlock()
-		if w.callers--; w.callers == 0 && ws.byKey[key] == w {
+		w.callers--
+		if w.callers == 0 && ws.byKey[key] == w {
 			delete(ws.byKey, key)
 			w.end()
 		}

@@ -35,7 +35,8 @@ func (s *Scheduler) FollowUp(queue Queue, status Status, offer func()) {
 	if s.followUps == nil {
 		s.followUps = make(map[Queue]followUp)
 	}
-	if s.unfinished++; s.unfinished == 1 {
+	s.unfinished++
+	if s.unfinished == 1 {
 		s.finished = make(chan struct{})
 	}
 	var timer *time.Timer
@@ -60,7 +61,8 @@ func (s *Scheduler) FollowUp(queue Queue, status Status, offer func()) {
 }
 
 func (s *Scheduler) finishLocked() {
-	if s.unfinished--; s.unfinished == 0 {
+	s.unfinished--
+	if s.unfinished == 0 {
 		close(s.finished)
 		s.finished = nil
 	}

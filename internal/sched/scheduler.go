@@ -90,7 +90,8 @@ func (s *Scheduler) countListener(channel string, n int) {
 	if s.listening == nil {
 		s.listening = make(map[string]int)
 	}
-	if s.listening[channel] += n; s.listening[channel] == 0 {
+	s.listening[channel] += n
+	if s.listening[channel] == 0 {
 		delete(s.listening, channel)
 	}
 }

@@ -56,7 +56,8 @@ func (g *Gate) tick() {
 	if e.calls > e.reported && g.cfg.OnQueued != nil {
 		g.cfg.OnQueued(e.calls - e.reported)
 	}
-	if e.reported = e.calls; g.queue.len() > 0 {
+	e.reported = e.calls
+	if g.queue.len() > 0 {
 		e.queuedAt = now
 	}
 	if now.Sub(e.queuedAt) >= episodeGap {

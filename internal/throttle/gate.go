@@ -94,7 +94,8 @@ func (g *Gate) arriveLocked(now time.Time, t *Turn) {
 		return
 	}
 	g.queue.put(now, t)
-	if g.advanceLocked(now); t.group != nil {
+	g.advanceLocked(now)
+	if t.group != nil {
 		g.recordQueuedLocked(now)
 	}
 }

@@ -66,7 +66,8 @@ func (q *queue) next(now time.Time, need time.Duration) *Turn {
 		if q.isLongNext {
 			group = &q.long
 		}
-		if q.isLongNext = !q.isLongNext; group.Len() == 0 {
+		q.isLongNext = !q.isLongNext
+		if group.Len() == 0 {
 			continue
 		}
 		if group == &q.long {

@@ -123,7 +123,8 @@ func (w *window) observe(now time.Time, s sample) {
 		w.grow(s)
 	}
 	r := &w.round
-	if r.samples = append(r.samples, s); len(r.samples) == 1 {
+	r.samples = append(r.samples, s)
+	if len(r.samples) == 1 {
 		r.began = now
 	}
 	if s.timedOut || s.isMissed && w.isFeasible(s.budget) {
@@ -140,7 +141,8 @@ func (w *window) lowerBase(s sample) {
 	if w.idle == 0 {
 		w.idle = queueTime // the first reply includes connecting, and may come from a server that is busy already
 	}
-	if w.idle = min(w.idle, max(s.latency, 1)); s.latency < w.distance/2 {
+	w.idle = min(w.idle, max(s.latency, 1))
+	if s.latency < w.distance/2 {
 		w.distance = 0
 	}
 }
@@ -155,7 +157,8 @@ func (w *window) grow(s sample) {
 	case w.isPrompt(s.latency) && w.mayDouble():
 		w.limit++
 	default:
-		if w.spare += max(target-s.latency, target/time.Duration(w.limit)); w.spare >= target {
+		w.spare += max(target-s.latency, target/time.Duration(w.limit))
+		if w.spare >= target {
 			w.spare %= target
 			w.limit++
 		}
@@ -175,22 +178,29 @@ func (r *round) median(of func(sample) time.Duration) sample {
 	return r.samples[(len(r.samples)-1)/2]
 }
 
-// isFailing reports whether a quarter of a round's callers were late, while a usual reply takes half the time of a
-// usual caller. That verdict stands for calmTime at such a latency, because a round may have only two samples.
-func (w *window) isFailing(now time.Time, latency, budget time.Duration) bool {
+// recordFailure records a round in which a quarter of the callers were late, while a usual reply takes half the time of a
+// usual caller.
+func (w *window) recordFailure(now time.Time, latency, budget time.Duration) {
 	tooSlow := min(max(budget/2, queueTime), maxLatency)
 	if 4*w.round.late >= len(w.round.samples) && latency > tooSlow {
 		w.tooSlow, w.failedAt = tooSlow, now
 	}
+}
+
+// isFailing reports whether a recent round has failed at such a latency. That verdict stands for calmTime, because a round
+// may have only two samples.
+func (w *window) isFailing(now time.Time, latency time.Duration) bool {
 	return now.Sub(w.failedAt) < calmTime && latency > w.tooSlow
 }
 
 func (w *window) endRound(now time.Time) {
 	usual := w.round.median(func(s sample) time.Duration { return s.latency })
 	budget := w.round.median(func(s sample) time.Duration { return s.budget }).budget
-	isFailing, isSlow := w.isFailing(now, usual.latency, budget), w.isSlow(usual.latency)
+	w.recordFailure(now, usual.latency, budget)
+	isFailing, isSlow := w.isFailing(now, usual.latency), w.isSlow(usual.latency)
 	isQueued := isFailing || !w.isPrompt(usual.latency)
-	if w.learnFrom(usual); isQueued {
+	w.learnFrom(usual)
+	if isQueued {
 		w.queuedAt, w.queuedPace = now, w.pace
 		w.pace -= w.pace / 8 // only a busy server shows that it has become slower
 	}
@@ -204,7 +214,8 @@ func (w *window) endRound(now time.Time) {
 	case w.showsDistance(now, usual, isDoubtful):
 		w.distance, w.slow, w.failedAt = usual.latency, sample{}, time.Time{}
 	case !isFailing && !isSlow:
-		if w.mode = paced; w.isPrompt(usual.latency) { // a distance near the target makes only some rounds slow
+		w.mode = paced
+		if w.isPrompt(usual.latency) { // a distance near the target makes only some rounds slow
 			w.slow = sample{}
 		}
 	case isFailing:

@@ -52,7 +52,8 @@ func commandOf(ctx context.Context, c *script.Call, text script.Text, load bool)
 	}
 	cmd := newCommand(ctx, append(args, c.Args...)...)
 	if len(c.Args) > 0 && !c.IsReadOnly { // it doesn't matter how often a query runs
-		if cmd.firstArg = formatArg(c.Args[0]); cmd.firstArg != nil {
+		cmd.firstArg = formatArg(c.Args[0])
+		if cmd.firstArg != nil {
 			cmd.Args()[len(args)] = writeCounter{cmd}
 		}
 	}

@@ -157,7 +157,8 @@ func (s *server) open(forClass class, timeout time.Duration) {
 		ctx, cancel := s.cfg.attemptContext(context.Background(), timeout)
 		defer cancel()
 		hello := newCommand(ctx, "hello")
-		if exec(ctx, s.client.Pipeline(), []redis.Cmder{hello}); !mayConcernCommand(hello.Err()) {
+		exec(ctx, s.client.Pipeline(), []redis.Cmder{hello})
+		if !mayConcernCommand(hello.Err()) {
 			err = hello.Err()
 		}
 	}
@@ -181,7 +182,8 @@ func (s *server) open(forClass class, timeout time.Duration) {
 
 // opened records the end of an attempt to connect.
 func (c *conns) opened(forClass class, began, now time.Time, err error) {
-	if c.opening[forClass]--; c.hasTLS {
+	c.opening[forClass]--
+	if c.hasTLS {
 		c.handshakes.ended(now, now.Sub(began), err != nil && !mayConcernCommand(err))
 	}
 }

@@ -149,7 +149,8 @@ func (s *server) dispatchFirstLocked(now time.Time, b *batch) bool {
 	if route.isSingle {
 		n = 1
 	}
-	if b.followers, c.waiting = c.waiting[1:n], c.waiting[n:]; len(c.waiting) == 0 {
+	b.followers, c.waiting = c.waiting[1:n], c.waiting[n:]
+	if len(c.waiting) == 0 {
 		c.waiting = nil // or its array would keep the commands
 	}
 	s.startLocked(now, b, route)
@@ -195,7 +196,8 @@ func (s *server) startLocked(now time.Time, b *batch, r route) {
 	c.inFlight++
 	c.callers += len(b.followers) + 1
 	b.route, b.sentAt = r, now
-	if s.conns.take(b); !b.isUrgent {
+	s.conns.take(b)
+	if !b.isUrgent {
 		c.spaced++
 		c.sentAt = now
 	}
@@ -209,7 +211,8 @@ func (s *server) finish(b *batch) {
 	s.mu.Lock()
 	now, c := time.Now(), &s.batches.byClass[b.class]
 	c.callers -= len(b.followers) + 1
-	if c.inFlight--; !b.isUrgent {
+	c.inFlight--
+	if !b.isUrgent {
 		c.spaced--
 		s.resizeLocked(now, b)
 	}
@@ -228,7 +231,8 @@ func (s *server) finish(b *batch) {
 		s.repliedLocked(now, b.sentAt)
 	}
 	if err == nil || IsReply(err) {
-		if s.conns.silentSince = now; s.batches.inFlight() == 0 {
+		s.conns.silentSince = now
+		if s.batches.inFlight() == 0 {
 			s.conns.silentSince = time.Time{}
 		}
 	}

@@ -42,7 +42,8 @@ func newServer(cfg *Config, node, client redis.UniversalClient) *server {
 	s := &server{cfg: cfg, node: node, client: client, conns: conns{pools: poolsOf(node)}}
 	s.batches.size = s.maxBatchSize()
 	gate := throttle.Config{Rate: cfg.ShedAbove, Closed: cfg.Tasks.Done(), Log: cfg.Log.With("server", s.conns.addr), OnQueued: cfg.OnQueued}
-	if s.gates = append(s.gates, throttle.New(gate)); cfg.Replicas.N > 0 {
+	s.gates = append(s.gates, throttle.New(gate))
+	if cfg.Replicas.N > 0 {
 		s.gates = append(s.gates, throttle.New(gate))
 	}
 	s.stop = context.AfterFunc(cfg.Tasks.Context(), s.onTimer) // all batches of a closed client leave

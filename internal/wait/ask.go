@@ -60,7 +60,8 @@ func (a *ask) choose(limit int) {
 	} else if q.order == FirstFit { // smaller requests can use permits that the waiting ones can't
 		a.addFittingLocked(q.line.PassedOver, smallest-1, smallestPassed, limit)
 	}
-	if a.undecoded = len(a.attempts); len(a.attempts) > 0 {
+	a.undecoded = len(a.attempts)
+	if len(a.attempts) > 0 {
 		a.clients = q.clientsRequestLocked(now)
 	}
 }

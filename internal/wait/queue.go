@@ -155,7 +155,8 @@ func (q *queue) mayFitLocked() bool {
 
 // wakeAtLocked schedules the next ask.
 func (q *queue) wakeAtLocked(at time.Time) {
-	if q.timerAt = at; q.timer == nil {
+	q.timerAt = at
+	if q.timer == nil {
 		q.timer = time.AfterFunc(time.Until(at), q.wake)
 	} else {
 		q.timer.Reset(time.Until(at))

@@ -100,7 +100,8 @@ func (a *ask) record() (undos []func()) {
 	q := a.queue
 	q.loop.mu.Lock()
 	defer q.loop.mu.Unlock()
-	if a.undecoded--; a.undecoded > 0 {
+	a.undecoded--
+	if a.undecoded > 0 {
 		return nil
 	}
 	now, status := time.Now(), sched.Status{}
