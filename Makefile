@@ -66,7 +66,7 @@ bench-cost: ## count what a free name costs Redis and the client (1 minute; need
 	@scripts/test.sh --setup
 	@go run ./test/bench/peers -cost $(if $(RUN),-run '$(RUN)',-out docs)
 
-bench-compile: ## measure the CPU time of compiling the library and a user's package (3 minutes); AT=commit also measures that commit
+bench-compile: ## measure the CPU time of compiling the library and a user's package (2 minutes); AT=commit also measures that commit
 	@scripts/bench-compile.sh $(AT)
 
 chaos: ## run processes under injected faults, 20 s per topology; see scripts/chaos.sh for SEEDS, TOPOLOGIES, DURATION and more

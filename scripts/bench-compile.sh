@@ -57,7 +57,7 @@ for ((round = 0; round < ${ROUNDS:-3}; round++)); do
     # A flag that differs in each round, and changes no code, keeps the library out of the build cache.
     fresh="-gcflags=$library/...=-D=$tmp/$round"
     seconds "$fresh" "${own[@]}" >>library.times
-    seconds "$fresh" ./user >>user.times
+    seconds "$fresh" "-gcflags=user/...=-D=$tmp/$round" ./user >>user.times
   done
 done
 
