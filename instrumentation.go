@@ -24,6 +24,9 @@ type Instrumentation struct {
 	// client that has this hook gets that call. For Ensure, the wait ends when its caller begins to create the value.
 	// Such a call has a blocker only if it fails. If every member is your own Locker, its client is unknown, so there is no such
 	// call, and the attempts aren't marked.
+	//
+	// If the first read of [Client.Idempotent] fails, the call never reaches its lock. It is reported as a failed wait that
+	// took no time.
 	Wait func(Subject) (end func(blocker string, err error))
 
 	// Hold is called for each hold and expirable permit before its caller gets it. It returns a context derived from

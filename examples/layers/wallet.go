@@ -39,7 +39,7 @@ func (w wallet) handle(ctx context.Context, t transfer) int {
 		return w.transfer(ctx, t)
 	})
 	switch {
-	case err == nil, errors.Is(err, errBookedBefore):
+	case err == nil, errors.Is(err, errBookedBefore): // a real service would also compare the accounts and the amount
 		return http.StatusOK
 	case errors.Is(err, errCommit):
 		return statusUnknown
@@ -48,7 +48,7 @@ func (w wallet) handle(ctx context.Context, t transfer) int {
 	case errors.Is(err, errNoFunds):
 		return http.StatusUnprocessableEntity
 	}
-	return http.StatusServiceUnavailable // nothing was booked, so the client may retry
+	return http.StatusServiceUnavailable // this request booked nothing, so the client may retry
 }
 
 // transfer is the service. The closing of the day takes the write lock of "books", and so stops all transfers.

@@ -48,16 +48,18 @@ func (s *Services) OmitReleaseError(name string, err error) bool {
 	o.mu.Unlock()
 	if !wasLogging {
 		s.logOmitted()
-		s.Tasks.Go(func() {
-			for task.Sleep(omittedLogInterval, s.Tasks.Done()) {
-				if !s.logOmitted() {
-					return
-				}
-			}
-			s.logOmitted()
-		})
+		if !s.Tasks.Go(s.logOmittedUntilNone) {
+			s.logOmittedUntilNone()
+		}
 	}
 	return true
+}
+
+// logOmittedUntilNone logs a line per interval, until an interval had no error. After Close it doesn't wait.
+func (s *Services) logOmittedUntilNone() {
+	for hadErrors := true; hadErrors; hadErrors = s.logOmitted() {
+		task.Sleep(omittedLogInterval, s.Tasks.Done())
+	}
 }
 
 // logOmitted logs the errors since the last line, and reports whether there were any.

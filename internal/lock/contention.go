@@ -51,7 +51,7 @@ func (c *contention) isBehindWriter(req *request) bool {
 func (c *contention) lastError(name string, req *request) *errs.NotAcquiredError {
 	err := &errs.NotAcquiredError{Name: name, Remaining: c.lastBusy.ttl, Holder: c.lastBusy.holderID}
 	if c.isBehindWriter(req) {
-		err.Note = "this reader is behind a waiting writer, which waits for the current readers"
+		err.Note = "this reader is behind a waiting writer, which goes first"
 	}
 	return err
 }

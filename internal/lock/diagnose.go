@@ -1,6 +1,8 @@
 package lock
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"runtime"
 	"slices"
@@ -58,13 +60,13 @@ func (e *entry) warnSlowWaitersLocked(now time.Time) {
 	}
 }
 
-// warnLeavingWaiterLocked warns about a waiter that gives up before sameLineWarnAfter, if the hold that has blocked it looks
-// like its own: it has the same context, or it lasts although its context has ended.
-func (e *entry) warnLeavingWaiterLocked(now time.Time, w *waiter) {
-	if w.state != waiterWaiting || now.Sub(w.req.start) < deadlockWarnAfter {
+// warnLeavingWaiterLocked warns about a waiter whose deadline passes before sameLineWarnAfter, if the hold that has blocked it
+// looks like its own: that hold lasts although its context has ended too. cancelErr is as for cancelWaiterLocked.
+func (e *entry) warnLeavingWaiterLocked(now time.Time, w *waiter, cancelErr error) {
+	if w.state != waiterWaiting || !errors.Is(cancelErr, context.DeadlineExceeded) || now.Sub(w.req.start) < deadlockWarnAfter {
 		return
 	}
-	if g := e.lastingBlockerLocked(w); g != nil && (g.callerDone == w.req.callerDone || task.IsClosed(g.callerDone)) {
+	if g := e.lastingBlockerLocked(w); g != nil && task.IsClosed(g.callerDone) {
 		e.warnSelfDeadlockLocked(now, &w.req, g.callSite)
 	}
 }

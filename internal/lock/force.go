@@ -30,7 +30,7 @@ func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) {
 		return errs.Failed(op, l.Name(), l.svc.Runner.CanceledReleaseError(ctx, l.svc.Runner.Server(l.obj.RedisKey()).Err()), maybeRan)
 	}
 	switch {
-	case errors.Is(err, context.Canceled) && ctx.Err() != nil:
+	case ctx != nil && ctx.Err() != nil && errors.Is(err, ctx.Err()):
 		return false, canceled(false)
 	case err != nil, len(holders) == 0:
 		return false, err

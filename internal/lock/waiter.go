@@ -190,7 +190,7 @@ func (e *entry) cancelWaiterLocked(now time.Time, w *waiter, cancelErr error) er
 		}
 		return e.errWaitEndedLocked(now, w, cancelErr)
 	}
-	e.warnLeavingWaiterLocked(now, w)
+	e.warnLeavingWaiterLocked(now, w, cancelErr)
 	hadOp := w.state != waiterWaiting && e.withdrawFromOpsLocked(now, w)
 	e.moveWaiterLocked(w, waiterCanceled)
 	if w.firstSeq > 0 {

@@ -54,7 +54,8 @@ func (o *Object) mutate(ctx context.Context, op string, operation numbered.Opera
 		if operation.OnLateResult != nil {
 			operation.OnLateResult(reply)
 		}
-		// A permit with a lease can't leak, and Do has logged the failure, at a limited rate.
+		// WithoutReleaseErrors promises no line per request. A permit with a lease can't leak, and its failure is known: Do has
+		// logged it at a limited rate, and Release has returned it.
 		if operation.OnCancel == numbered.Deliver && (!o.HasLeases || !o.Svc.OmitsReleaseErrors) {
 			o.logUndelivered(op, reply.Err)
 		}

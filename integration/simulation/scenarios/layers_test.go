@@ -465,6 +465,16 @@ func TestWaitForOneselfThroughAHelperWarnsWhenItGivesUp(t *testing.T) {
 		requests.Wait()
 		require.Empty(s, s.logged(warning))
 
+		app, stop := context.WithCancel(s.ctx) // workers share it: one gives up, and one is stopped
+		for _, wait := range []time.Duration{time.Second, 2 * time.Second, time.Minute} {
+			requests.Go(func() { _ = c.Lock("n").Do(app, slow, holdfast.Wait(wait)) })
+			time.Sleep(moment)
+		}
+		time.Sleep(3 * time.Second)
+		stop()
+		requests.Wait()
+		require.Empty(s, s.logged(warning))
+
 		require.ErrorIs(s, locked(s.ctx, 2*time.Second, func(context.Context) error { return locked(s.ctx, 2*time.Second, slow) }), context.DeadlineExceeded)
 		require.Len(s, s.logged(warning), 1)
 	})
