@@ -42,7 +42,7 @@ type checkup struct {
 // query is core.Query for read-only commands that the checks send through go-redis themselves.
 func query[T any](ctx context.Context, c checkup, run func(context.Context) (T, error)) (T, error) {
 	return core.Query(ctx, c.svc, func(ctx context.Context) (val T, err error) {
-		err = c.transport.Retry(ctx, func() (err error) {
+		err = c.transport.ReadWith(ctx, func() (err error) {
 			val, err = run(ctx)
 			return err
 		})

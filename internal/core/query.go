@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// Query calls run, which sends read-only commands through the transport. It returns early if ctx is canceled, the command timeout passes or the client
-// is closed.
+// Query calls run, which sends read-only commands through the transport and returns its classified errors. Query returns
+// early if ctx is canceled, the command timeout passes or the client is closed.
 func Query[T any](ctx context.Context, s *Services, run func(context.Context) (T, error)) (zero T, _ error) {
 	if s.Tasks.Context().Err() != nil {
 		return zero, errs.ErrClosed

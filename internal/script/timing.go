@@ -15,7 +15,8 @@ const (
 	graceJitter = 100 * time.Millisecond
 )
 
-// maxLastRoundTrip keeps one very slow reply from lengthening a short timeout beyond the time for connecting.
+// maxLastRoundTrip keeps one very slow reply from lengthening a short timeout beyond the time for connecting. It is
+// half of the transport's connectTimeout.
 const maxLastRoundTrip = 750 * time.Millisecond
 
 // Timing is how fast Redis has replied recently. The transport records the replies. The zero value has seen none.

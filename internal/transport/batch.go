@@ -12,7 +12,7 @@ type class uint8
 const (
 	plain      class = iota
 	replicated       // the batch ends with WAIT
-	query            // only reads; on a single server the batch ends with HELLO
+	readOnly         // only reads; on a single server the batch ends with HELLO
 	classCount
 )
 

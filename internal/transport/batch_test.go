@@ -90,7 +90,7 @@ func TestConcurrentCommandsArePipelined(t *testing.T) {
 			s.release <- struct{}{}
 		}
 		calls.Wait()
-		require.True(t, r.fallback.isIdle())
+		require.True(t, r.defaultServer.isIdle())
 
 		call(maxUnspaced) // on connections that hang
 		s.arrived()
@@ -109,7 +109,7 @@ func TestConcurrentCommandsArePipelined(t *testing.T) {
 		close(s.release)
 		calls.Wait()
 		require.Equal(t, usualBatchSize, slices.Max(s.arrived()))
-		require.True(t, r.fallback.isIdle())
+		require.True(t, r.defaultServer.isIdle())
 	})
 }
 

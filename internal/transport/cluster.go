@@ -68,7 +68,8 @@ func (t *Transport) shardedAt(ctx context.Context, key string) (bool, error) {
 	probe.SetFirstKeyPos(2)
 	t.skipCommandInfo(probe)
 	err := mapConnectTimeout(t.cluster.Process(ctx, probe))
-	if Unsupported(err, "pubsub") || t.countRefusedProbe(err) >= maxRefusedProbes {
+	refusals := t.countRefusedProbe(err)
+	if Unsupported(err, "pubsub") || refusals >= maxRefusedProbes {
 		mode = Off
 	} else if err != nil {
 		return false, err

@@ -55,7 +55,9 @@ func (c *conns) silence(now time.Time) time.Duration {
 	return now.Sub(c.silentSince)
 }
 
-func (c *conns) allOpening() int { return c.opening[plain] + c.opening[replicated] + c.opening[query] }
+func (c *conns) allOpening() int {
+	return c.opening[plain] + c.opening[replicated] + c.opening[readOnly]
+}
 
 // lookUnreserved is look, without the idle connections that batches are about to take.
 func (c *conns) lookUnreserved(node redis.UniversalClient) (poolStates, bool) {

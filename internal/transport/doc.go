@@ -8,8 +8,8 @@
 //
 // Each package from which a go-redis client type is reachable, through any field or method, compiles the wrappers of that
 // type's methods again, which takes seconds. So the primitives get only the script.Runner, and holdfast.Client hides
-// everything else behind interfaces and functions. Besides this package, only dial, checkup, pubsub and the root
-// mention go-redis.
+// everything else behind interfaces and functions. Of the packages that a program links from the root module, only this
+// one, dial, checkup, pubsub and the root mention go-redis.
 //
 // This package relies on undocumented behavior of go-redis. goredis_test.go has a test for each assumption.
 //
@@ -37,6 +37,9 @@
 // A command is sent at once, and alone, while few batches are in flight. Further commands collect in batches that are
 // spread over the round trip, so they don't wait for a reply. A batch leaves only when go-redis has a connection for it,
 // because its pools know nothing of priorities, and open any number of connections at once.
+//
+// Some reads bypass the queue: plain queries without TLS, whose connections are cheap, the scans of node.go, and the
+// questions about the topology, the role and sharding.
 //
 // # Failures
 //

@@ -79,7 +79,7 @@ func (s *server) Err() error {
 
 // repliedLocked records a reply to a batch that was sent at sentAt.
 func (s *server) repliedLocked(now, sentAt time.Time) {
-	callsWait := s.isBackloggedLocked(now, plain) || s.isBackloggedLocked(now, replicated) || s.isBackloggedLocked(now, query)
+	callsWait := s.isBackloggedLocked(now, plain) || s.isBackloggedLocked(now, replicated) || s.isBackloggedLocked(now, readOnly)
 	for _, gate := range s.gates {
 		callsWait = gate.Replied(now, now.Sub(sentAt)) || callsWait
 	}
@@ -96,7 +96,7 @@ func (s *server) lastMoved() time.Time {
 
 // MovedAt implements script.Transport.
 func (t *Transport) MovedAt(key string) time.Time {
-	at := t.fallback.lastMoved() // the call may be older than a cluster's topology
+	at := t.defaultServer.lastMoved() // the call may be older than a cluster's topology
 	if key != "" {
 		return later(at, t.serverOf(key).lastMoved())
 	}

@@ -29,7 +29,7 @@ func allowsInline(rdb redis.UniversalClient) bool {
 
 // CanSendInline implements script.Transport.
 func (t *Transport) CanSendInline() bool {
-	return t.inline.isAllowed && t.inline.lastWasFast.Load() && !t.fallback.isMainPoolBusy.Load() && t.fallback.isIdle()
+	return t.inline.isAllowed && t.inline.lastWasFast.Load() && !t.defaultServer.isMainPoolBusy.Load() && t.defaultServer.isIdle()
 }
 
 // inlineState is what inline commands share.

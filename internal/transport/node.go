@@ -22,7 +22,7 @@ func (t *Transport) Primaries(ctx context.Context) (nodes []script.Node, err err
 		return []script.Node{node{t, t.rdb}}, nil
 	}
 	var mu sync.Mutex
-	err = t.Retry(ctx, func() error {
+	err = t.ReadWith(ctx, func() error {
 		nodes = nil
 		return t.cluster.ForEachMaster(ctx, func(_ context.Context, client *redis.Client) error {
 			mu.Lock()
@@ -49,7 +49,7 @@ func (n node) CheckRole(ctx context.Context) error {
 
 // Size implements script.Node.
 func (n node) Size(ctx context.Context) (size int64, err error) {
-	err = n.transport.Retry(ctx, func() (err error) {
+	err = n.transport.ReadWith(ctx, func() (err error) {
 		size, err = Send(ctx, n.client, func(to redis.Cmdable) *redis.IntCmd { return to.DBSize(ctx) }).Result()
 		return err
 	})
@@ -58,7 +58,7 @@ func (n node) Size(ctx context.Context) (size int64, err error) {
 
 // Scan implements script.Node.
 func (n node) Scan(ctx context.Context, cursor uint64, pattern string, count int64) (page script.Page, err error) {
-	err = n.transport.Retry(ctx, func() (err error) {
+	err = n.transport.ReadWith(ctx, func() (err error) {
 		page.Keys, page.Next, err = Send(ctx, n.client, func(to redis.Cmdable) *redis.ScanCmd { return to.Scan(ctx, cursor, pattern, count) }).Result()
 		return Named("scan", err)
 	})
@@ -68,7 +68,7 @@ func (n node) Scan(ctx context.Context, cursor uint64, pattern string, count int
 // Pipeline implements script.Node.
 func (n node) Pipeline(ctx context.Context, queries []script.Query) ([]script.Value, error) {
 	values := make([]script.Value, len(queries))
-	err := n.transport.Retry(ctx, func() error {
+	err := n.transport.ReadWith(ctx, func() error {
 		cmds := make([]redis.Cmder, len(queries))
 		for i, q := range queries {
 			cmds[i] = commandFor(ctx, q)

@@ -93,7 +93,8 @@ func (s *server) enqueue(b *batch) {
 	}
 	b.queuedAt = now
 	if s.batches.waiting() == 0 && (b.isUrgent || !now.Before(s.nextBatchAtLocked(now, b.class, false))) {
-		if route, ok := s.findRouteLocked(now, b, false); ok {
+		route, ok := s.requestRouteLocked(now, b, false)
+		if ok {
 			s.startLocked(now, b, route)
 			return
 		}
@@ -111,7 +112,7 @@ func (s *server) maxBatchSize() int { return max(usualBatchSize, throttle.MaxInF
 func (s *server) dispatchLocked(now time.Time) {
 	all := &s.batches
 	all.urgent = slices.DeleteFunc(all.urgent, func(b *batch) bool {
-		route, ok := s.findRouteLocked(now, b, false)
+		route, ok := s.requestRouteLocked(now, b, false)
 		if ok {
 			s.startLocked(now, b, route)
 		}
@@ -142,7 +143,7 @@ func (s *server) dispatchFirstLocked(now time.Time, b *batch) bool {
 		s.dispatchAtLocked(now, at)
 		return false
 	}
-	route, ok := s.findRouteLocked(now, b, n > 1)
+	route, ok := s.requestRouteLocked(now, b, n > 1)
 	if !ok {
 		return false
 	}
@@ -180,7 +181,7 @@ func (s *server) isBackloggedLocked(now time.Time, c class) bool {
 // pauseGatesLocked keeps new work from joining a backlog. A backlog of commands whose callers have left would never clear,
 // because each needs an undo.
 func (s *server) pauseGatesLocked(now time.Time) {
-	isBacklogged := s.isBackloggedLocked(now, plain) || s.isBackloggedLocked(now, query)
+	isBacklogged := s.isBackloggedLocked(now, plain) || s.isBackloggedLocked(now, readOnly)
 	for i, gate := range s.gates {
 		isBacklogged = isBacklogged || i > 0 && s.isBackloggedLocked(now, replicated)
 		if isBacklogged != s.batches.isPaused[i] {

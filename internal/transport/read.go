@@ -12,7 +12,7 @@ import (
 
 // Read implements script.Transport.
 func (t *Transport) Read(ctx context.Context, q script.Query) (value script.Value, err error) {
-	err = t.Retry(ctx, func() error {
+	err = t.ReadWith(ctx, func() error {
 		cmd := commandFor(ctx, q)
 		err := t.avoidDeadConns(ctx, q.Key, func(ctx context.Context) error { return t.read(ctx, q.Key, cmd) })
 		value = valueOf(q, cmd)
@@ -25,10 +25,10 @@ func (t *Transport) Read(ctx context.Context, q script.Query) (value script.Valu
 	return value, err
 }
 
-// Retry calls read, which sends read-only commands through go-redis, and classifies its error. It calls read again if that
+// ReadWith calls read, which sends read-only commands through go-redis, and classifies its error. It calls read again if that
 // fails on idle connections that the other side has closed. With TLS go-redis doesn't notice that before it uses a
 // connection, and it tries only four.
-func (t *Transport) Retry(ctx context.Context, read func() error) error {
+func (t *Transport) ReadWith(ctx context.Context, read func() error) error {
 	err := read()
 	// Count idle connections only after a failure: counting makes a cluster client load its topology without a timeout.
 	if script.IsBrokenConn(err) {
@@ -85,7 +85,7 @@ func (t *Transport) read(ctx context.Context, key string, cmd redis.Cmder) error
 		if !s.conns.hasTLS {
 			return t.writeAlone(ctx, s, cmd)
 		}
-		t.readInBatch(ctx, s, &batch{class: query, cmds: []redis.Cmder{cmd}})
+		t.readInBatch(ctx, s, &batch{class: readOnly, cmds: []redis.Cmder{cmd}})
 		return cmd.Err()
 	}
 	sentAt := time.Now()
@@ -137,10 +137,10 @@ func (t *Transport) readFromShardPrimary(ctx context.Context, key string, cmd re
 // readAndAskRole is readWithRole on a single server. Scripts share batches. So do other commands with TLS, where each would
 // otherwise start a handshake while Redis is slow.
 func (t *Transport) readAndAskRole(ctx context.Context, cmd redis.Cmder) role {
-	if _, isScript := cmd.(*command); !isScript && !t.fallback.conns.hasTLS {
+	if _, isScript := cmd.(*command); !isScript && !t.defaultServer.conns.hasTLS {
 		return readWithRole(ctx, t.rdb.Pipeline(), cmd)
 	}
-	return t.readInBatch(ctx, t.fallback, &batch{class: query, asksRole: true, cmds: []redis.Cmder{cmd}}).role
+	return t.readInBatch(ctx, t.defaultServer, &batch{class: readOnly, asksRole: true, cmds: []redis.Cmder{cmd}}).role
 }
 
 // readInBatch is sendBatch for a batch of one command that only reads.

@@ -95,9 +95,9 @@ func (r *routeState) maySpareConn() bool {
 	return r.isUrgent || r.inFlight < r.size[pipelinePool]-1 || !r.isMainBusy()
 }
 
-// findRouteLocked chooses the route of b, and opens a connection in the background if the choice asks for one. It returns
+// requestRouteLocked chooses the route of b, and opens a connection in the background if the choice asks for one. It returns
 // false if b must wait, and has then set the timer if only time is missing.
-func (s *server) findRouteLocked(now time.Time, b *batch, hasFollowers bool) (_ route, ok bool) {
+func (s *server) requestRouteLocked(now time.Time, b *batch, hasFollowers bool) (_ route, ok bool) {
 	c, maySingle := &s.conns, b.class == plain && len(b.cmds) == 1
 	if b.isInline { // it fails quickly, and looking at the pools would slow the fast path
 		return route{pool: mainPool, isSingle: true}, true

@@ -67,11 +67,11 @@ func (t *Transport) Server(key string) script.Server { return t.serverOf(key) }
 // serverOf returns the server of key. It doesn't block.
 func (t *Transport) serverOf(key string) *server {
 	if t.cluster == nil {
-		return t.fallback
+		return t.defaultServer
 	}
 	node, err := t.cluster.MasterForKey(task.CanceledContext, key)
 	if err != nil {
-		return t.fallback
+		return t.defaultServer
 	}
 	return t.serverAt(node)
 }

@@ -55,9 +55,9 @@ type Transport struct {
 	cfg     Config
 	runner  *script.Runner
 
-	fallback *server // the only server; on a cluster, it stands for the nodes until the topology is known
-	nodesMu  sync.Mutex
-	nodes    map[string]*server // of a cluster, by address
+	defaultServer *server // the only server; on a cluster, it stands for the nodes until the topology is known
+	nodesMu       sync.Mutex
+	nodes         map[string]*server // of a cluster, by address
 
 	inline inlineState
 	health
@@ -75,9 +75,9 @@ func New(rdb redis.UniversalClient, cfg Config) *Transport {
 	t.inline.isAllowed = allowsInline(t.bare) && cfg.Replicas.N == 0
 	t.cluster, _ = t.bare.(*redis.ClusterClient)
 	if t.cluster != nil {
-		t.fallback = newServer(&t.cfg, nil, nil)
+		t.defaultServer = newServer(&t.cfg, nil, nil)
 	} else {
-		t.fallback = newServer(&t.cfg, t.bare, rdb)
+		t.defaultServer = newServer(&t.cfg, t.bare, rdb)
 	}
 	if t.cluster != nil || !cfg.CheckRole {
 		t.recordRole(roleHidden)

@@ -23,7 +23,7 @@ func (t *Transport) write(ctx context.Context, s *server, b *batch) {
 	switch {
 	case b.asksRole:
 		b.role = readWithRole(ctx, t.rdb.Pipeline(), b.cmds...)
-	case b.class == query:
+	case b.class == readOnly:
 		t.skipCommandInfo(b.cmds...)
 		execReads(ctx, t.rdb.Pipeline(), b.cmds)
 	case b.route.isSingle:
