@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/lease"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/throttle"
 	"github.com/holdfast-go/holdfast/internal/transport"
 )
@@ -304,16 +305,16 @@ func readTimeoutOf(rdb redis.UniversalClient) time.Duration {
 }
 
 // ShardedPubSub is a mode of [WithShardedPubSub]. It is an integer type.
-type ShardedPubSub = transport.Sharding
+type ShardedPubSub = script.Sharding
 
 // Modes of [WithShardedPubSub].
 const (
 	// Auto selects On for a cluster that supports sharded pub/sub (Redis 7 or later, Valkey), and Off otherwise.
-	Auto ShardedPubSub = transport.Auto
+	Auto ShardedPubSub = script.Auto
 	// On uses SPUBLISH and SSUBSCRIBE, so a release notification stays within its shard.
-	On ShardedPubSub = transport.On
+	On ShardedPubSub = script.On
 	// Off uses PUBLISH and SUBSCRIBE, so every node of a cluster receives every release notification.
-	Off ShardedPubSub = transport.Off
+	Off ShardedPubSub = script.Off
 )
 
 // WithShardedPubSub sets how waiters are notified of releases. The default is [Auto], which checks one node of the

@@ -15,7 +15,7 @@ type clusterState struct {
 	hasSlotMap   atomic.Bool // see slotmap.go
 	loadingSlots singleflight.Group
 
-	sharding         atomic.Int32 // a Sharding; Auto until the cluster has been queried
+	sharding         atomic.Int32 // a script.Sharding; Auto until the cluster has been queried
 	workedSinceProbe atomic.Bool  // a script has succeeded since the query of Sharded was last refused
 	refusedProbes    atomic.Int32 // how often that query was refused after such a success
 }
@@ -31,23 +31,11 @@ func (t *Transport) skipCommandInfo(cmds ...redis.Cmder) {
 	}
 }
 
-// Sharding selects how notifications are published and subscribed to on a cluster.
-type Sharding int
-
-const (
-	// Auto is On if the cluster supports sharded pub/sub, as Redis 7 and Valkey do, and Off otherwise.
-	Auto Sharding = iota
-	// On uses SPUBLISH and SSUBSCRIBE. Messages stay within the shard.
-	On
-	// Off uses PUBLISH and SUBSCRIBE. Every node of a cluster gets every message.
-	Off
-)
-
 // setSharding sets how scripts publish. Auto means Off for a cluster client with
 // its own ClusterSlots, such as one for sentinels: there is no real cluster, so other clients don't shard either.
-func (t *Transport) setSharding(mode Sharding) {
-	if mode == Auto && (t.cluster == nil || t.cluster.Options().ClusterSlots != nil) {
-		mode = Off
+func (t *Transport) setSharding(mode script.Sharding) {
+	if mode == script.Auto && (t.cluster == nil || t.cluster.Options().ClusterSlots != nil) {
+		mode = script.Off
 	}
 	t.sharding.Store(int32(mode))
 }
@@ -58,29 +46,29 @@ func (t *Transport) Sharded(ctx context.Context) (bool, error) { return t.sharde
 
 // shardedAt implements Sharded. It queries the node of key, since another may be frozen, or any node if key is empty.
 func (t *Transport) shardedAt(ctx context.Context, key string) (bool, error) {
-	if mode := Sharding(t.sharding.Load()); mode != Auto {
-		return mode == On, nil
+	if mode := script.Sharding(t.sharding.Load()); mode != script.Auto {
+		return mode == script.On, nil
 	}
 	ctx, cancel := t.sendContext(ctx)
 	defer cancel()
-	mode := On
+	mode := script.On
 	probe := redis.NewCmd(ctx, "pubsub", "shardnumsub", key)
 	probe.SetFirstKeyPos(2)
 	t.skipCommandInfo(probe)
 	err := mapConnectTimeout(t.cluster.Process(ctx, probe))
 	refusals := t.countRefusedProbe(err)
 	if Unsupported(err, "pubsub") || refusals >= maxRefusedProbes {
-		mode = Off
+		mode = script.Off
 	} else if err != nil {
 		return false, err
 	}
 	t.sharding.Store(int32(mode))
-	return mode == On, nil
+	return mode == script.On, nil
 }
 
 // CountsSubscribers implements script.Transport.
 func (t *Transport) CountsSubscribers() bool {
-	return t.cluster == nil || Sharding(t.sharding.Load()) == On
+	return t.cluster == nil || script.Sharding(t.sharding.Load()) == script.On
 }
 
 // maxRefusedProbes is how many refusals in an unknown wording show that sharded pub/sub is unsupported.

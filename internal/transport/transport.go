@@ -20,7 +20,7 @@ import (
 type Config struct {
 	Log      *slog.Logger
 	Tasks    *task.Group // owns the commands that no caller waits for
-	Sharding Sharding
+	Sharding script.Sharding
 	Replicas Replicas
 	// ReadTimeout is how long a command waits for its reply, if the go-redis client applies context deadlines
 	// to reads. See sendContext.
@@ -88,7 +88,7 @@ func New(rdb redis.UniversalClient, cfg Config) *Transport {
 }
 
 func (t *Transport) setup() script.Setup {
-	s := script.Setup{IsCluster: t.cluster != nil, MayShard: Sharding(t.sharding.Load()) != Off, WaitsForReplicas: t.cfg.Replicas.N > 0}
+	s := script.Setup{IsCluster: t.cluster != nil, MayShard: script.Sharding(t.sharding.Load()) != script.Off, WaitsForReplicas: t.cfg.Replicas.N > 0}
 	switch c := t.bare.(type) {
 	case *redis.Client:
 		if !IsFailover(c) { // a failover client has no fixed address
