@@ -64,7 +64,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} calls of {{ $labels.job }} are waiting for locks"
-          action: Run holdfast ls --stuck to find a holder that hangs.
+          action: Run holdfast ls --stuck to find a holder that hangs. If it finds none, run holdfast doctor, because Redis may be slow.
 
       - alert: HoldfastSlowWaits
         expr: >
@@ -74,7 +74,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "1% of the calls of {{ $labels.job }} wait for over {{ $value | humanizeDuration }}"
-          action: Run holdfast waits. If no holder hangs, a name is overloaded.
+          action: Run holdfast waits. If no holder hangs, run holdfast doctor, because Redis may be slow. Otherwise a name is overloaded.
 
       # The label "lock" comes from WithNameAttributes in main.go. If your attribute has another name, replace it below.
       # Without an attribute that differs for each job, the alerts name no job, and HoldfastJobMissing fires only when a

@@ -30,6 +30,8 @@ type episode struct {
 	calls    int       // that were queued
 	reported int       // how many of those Config.OnQueued has got
 	logged   cause
+	// isTicking means that tick will run. Otherwise the episode only awaits a reply.
+	isTicking bool
 
 	growth       int  // turns that have arrived since the last tick, less those that have started
 	isOverloaded bool // growth was positive at the last tick
@@ -39,6 +41,9 @@ type episode struct {
 func (g *Gate) recordQueuedLocked(now time.Time) {
 	if g.episode.began.IsZero() {
 		g.episode = episode{began: now}
+	}
+	if !g.episode.isTicking {
+		g.episode.isTicking = true
 		time.AfterFunc(tickInterval, g.tick)
 	}
 	g.episode.queuedAt = now
@@ -61,12 +66,23 @@ func (g *Gate) tick() {
 		e.queuedAt = now
 	}
 	if now.Sub(e.queuedAt) >= episodeGap {
-		g.cfg.Log.Info("holdfast: new calls are no longer held back", "calls", e.calls, "lasted", e.queuedAt.Sub(e.began).Round(time.Millisecond))
-		*e = episode{}
+		e.isTicking = false
+		g.endEpisodeIfOverLocked()
 		return
 	}
 	g.logCauseLocked(now)
 	time.AfterFunc(tickInterval, g.tick)
+}
+
+// endEpisodeIfOverLocked ends an episode in which nothing has been queued for episodeGap. That takes a reply, because the
+// queue also empties if commands fail at once.
+func (g *Gate) endEpisodeIfOverLocked() {
+	e := &g.episode
+	if e.began.IsZero() || e.isTicking || g.progress.repliedAt.Before(e.queuedAt) {
+		return
+	}
+	g.cfg.Log.Info("holdfast: new calls are no longer held back", "calls", e.calls, "lasted", e.queuedAt.Sub(e.began).Round(time.Millisecond))
+	*e = episode{}
 }
 
 // logCauseLocked logs each cause once per episode.

@@ -50,7 +50,7 @@ type Gate struct {
 
 // New returns a gate.
 func New(cfg Config) *Gate {
-	return &Gate{cfg: cfg, window: newWindow(), arrivals: newBucket(cfg.Rate), starts: newBucket(cfg.Rate)}
+	return &Gate{cfg: cfg, window: newWindow(cfg.Rate == 0), arrivals: newBucket(cfg.Rate), starts: newBucket(cfg.Rate)}
 }
 
 // Enter reports whether the command of t may be sent now. It doesn't block. If it returns false, t stays queued, and its

@@ -21,6 +21,7 @@ func (g *Gate) Replied(now time.Time, latency time.Duration) (callsWait bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.progress.repliedAt = now
+	g.endEpisodeIfOverLocked()
 	if watching := g.queue.watching; len(watching) > 0 && !now.Before(g.progress.notifyAt) {
 		g.progress.notifyAt = now.Add(progressInterval + time.Duration(len(watching))*time.Microsecond) // bounds the cost in a flood
 		step := task.Closer

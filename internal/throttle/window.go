@@ -16,6 +16,11 @@ const (
 	roundTime = 100 * time.Millisecond
 	// calmTime is how long after the last sign of an overload it counts as over.
 	calmTime = time.Second
+	// farTime is how long the limit must have been one before a window of a fleet accepts a far distance. With the time to
+	// get there, a link that has really become that slow is served again within ten seconds.
+	farTime = 7 * time.Second
+	// fewInFlight is a load that is too small to be the cause of a queue in the server.
+	fewInFlight = 8
 )
 
 // windowMode is how a window chooses its limit.
@@ -42,7 +47,14 @@ const (
 // The queue of other clients looks like distance too, and clients that each accepted the others' queue would lengthen
 // it without end. So a slow round aims below a distance of over four times queueTime, and the distance follows if the
 // latency does fall that far. A distance beyond half of the callers' time also needs more evidence.
+//
+// So does a far distance, which is one beyond a fifth of the callers' time, in a window of a fleet: at twice that latency, a
+// call with its release is almost late. No evidence is conclusive, because one client of many can't shorten the queue. So
+// in a long overload the fleet's latency still creeps up. Never accepting a far distance would prevent that, but a client
+// whose link has become slow would stay throttled.
 type window struct {
+	isOfFleet bool // its gate has the rate 0, which only a fleet needs
+
 	mode  windowMode
 	limit int
 	spare time.Duration // by which replies stayed below the target, and that hasn't raised the limit yet
@@ -58,6 +70,8 @@ type window struct {
 	failedAt time.Time     // the end of the last round in which callers failed
 	tooSlow  time.Duration // the latency that was too much for them
 	queuedAt time.Time     // the end of the last round in which commands waited in the server
+	// doubtedAt is the end of the last round that had a limit above one, or that refuted a far distance.
+	doubtedAt time.Time
 }
 
 // load is the state of a window just after a turn has started.
@@ -79,7 +93,7 @@ type round struct {
 	late    int
 }
 
-func newWindow() window { return window{limit: MaxInFlight} }
+func newWindow(isOfFleet bool) window { return window{isOfFleet: isOfFleet, limit: MaxInFlight} }
 
 // base returns the latency that less load wouldn't shorten.
 func (w *window) base() time.Duration { return max(w.idle, w.distance) }
@@ -114,7 +128,9 @@ func (w *window) timeNeeded() time.Duration {
 }
 
 // reopen ends the pacing.
-func (w *window) reopen() { *w = window{limit: MaxInFlight, idle: w.base(), pace: w.pace} }
+func (w *window) reopen() {
+	*w = window{isOfFleet: w.isOfFleet, limit: MaxInFlight, idle: w.base(), pace: w.pace}
+}
 
 // observe records a sample. Each reply can raise the limit, but only the end of a round lowers it.
 func (w *window) observe(now time.Time, s sample) {
@@ -204,6 +220,8 @@ func (w *window) endRound(now time.Time) {
 		w.queuedAt, w.queuedPace = now, w.pace
 		w.pace -= w.pace / 8 // only a busy server shows that it has become slower
 	}
+	w.weighFarDistance(now, usual, budget, isSlow)
+	mayBeDistance := !w.isFar(usual.latency, budget) || now.Sub(w.doubtedAt) > farTime
 	isDoubtful := isFailing || w.mode == paced && usual.latency > budget/2
 	switch {
 	case !isFailing && w.mode == open && (!isSlow || usual.latency <= maxLatency):
@@ -211,7 +229,7 @@ func (w *window) endRound(now time.Time) {
 		w.idle += (usual.latency - w.idle) / rounds
 	case !isFailing && w.wasFalseAlarm(usual):
 		w.mode, w.limit, w.slow, w.failedAt = open, MaxInFlight, sample{}, time.Time{}
-	case w.showsDistance(now, usual, isDoubtful):
+	case mayBeDistance && w.showsDistance(now, usual, isDoubtful):
 		w.distance, w.slow, w.failedAt = usual.latency, sample{}, time.Time{}
 	case !isFailing && !isSlow:
 		w.mode = paced
@@ -233,6 +251,20 @@ func (w *window) learnFrom(usual sample) {
 	}
 	w.pace = max(w.pace, float64(usual.inFlight)/max(usual.latency, time.Microsecond).Seconds())
 	w.distance = min(w.distance, usual.latency)
+}
+
+// isFar reports whether a latency needs farTime of evidence to count as distance.
+func (w *window) isFar(latency, budget time.Duration) bool { return w.isOfFleet && latency > budget/5 }
+
+// weighFarDistance records what a round says against a far distance. If replies have become slower still without much
+// load from this client, the distance was the queue of others.
+func (w *window) weighFarDistance(now time.Time, usual sample, budget time.Duration, isSlow bool) {
+	if isSlow && usual.inFlight <= fewInFlight && w.isFar(w.distance, budget) {
+		w.distance, w.doubtedAt = 0, now
+	}
+	if usual.limit > 1 {
+		w.doubtedAt = now
+	}
 }
 
 // wasFalseAlarm reports whether replies have become much faster before a lower limit could take effect. The slow ones

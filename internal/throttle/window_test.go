@@ -32,7 +32,7 @@ func overloaded(inFlight int) time.Duration { return time.Duration(1+inFlight) *
 const usualBudget = 200 * time.Millisecond
 
 func newWindowRun() *windowRun {
-	r := &windowRun{newWindow(), time.Unix(0, 0)}
+	r := &windowRun{newWindow(false), time.Unix(0, 0)}
 	r.offer(time.Second, 1, usualBudget, away(time.Millisecond))
 	return r
 }

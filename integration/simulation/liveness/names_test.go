@@ -26,10 +26,15 @@ const (
 	settlingTime = 2 * time.Second
 )
 
-// served returns the times that the successful requests took which arrived between from and to.
+// isServed reports whether a request has succeeded in time. Do returns only after the release, so the release counts.
+func (v *visit) isServed() bool {
+	return v.err == nil && (v.deadline == 0 || v.released-v.arrived <= v.deadline)
+}
+
+// served returns the times that the served requests took which arrived between from and to.
 func (h *streamHistory) served(from, to time.Duration) (times []time.Duration) {
 	for _, v := range h.visits {
-		if v.arrived >= from && v.arrived < to && v.err == nil {
+		if v.arrived >= from && v.arrived < to && v.isServed() {
 			times = append(times, v.released-v.arrived)
 		}
 	}
@@ -230,13 +235,14 @@ func TestOverloadedServerServesItsCapacity(t *testing.T) {
 	}
 }
 
+// The overload outlasts the time after which the clients accept each other's queue as distance.
 func TestFleetKeepsServingInALongOverload(t *testing.T) {
 	for _, clients := range []int{20, 50} {
 		t.Run(fmt.Sprint(clients), func(t *testing.T) {
 			t.Parallel()
 			s := steady(t, 0, 2*ms)
-			s.clients, s.shedAbove, s.settling = clients, 0, 9*time.Second
-			s.scriptTime, s.load, s.length = slowScript, 2, 12*time.Second
+			s.clients, s.shedAbove = clients, 0
+			s.scriptTime, s.load, s.length = slowScript, 2, 22*time.Second
 			requireStream(t, s)
 		})
 	}

@@ -76,19 +76,18 @@ func (j namesJob) do() (namesResult, error) {
 	return result, errors.Join(err, neighbor.Wait())
 }
 
-// useName acquires and releases a name. It reports whether the grant came before the deadline and the release
-// succeeded. A missed deadline is not an error.
+// useName acquires and releases a name. It reports whether both succeeded before the deadline, because Do returns
+// only after the release. A missed deadline is not an error.
 func useName(ctx context.Context, lock lockFunc, name string) (served bool, err error) {
 	unlock, err := lock(ctx, name)
 	if err != nil {
 		return false, unlessLate(ctx, err)
 	}
-	deadline, _ := ctx.Deadline()
-	inTime := time.Now().Before(deadline)
 	if unlock != nil {
 		err = unlock(context.WithoutCancel(ctx))
 	}
-	return inTime && err == nil, err
+	deadline, _ := ctx.Deadline()
+	return err == nil && time.Now().Before(deadline), err
 }
 
 // namesRun is the state that the requests of one run share.

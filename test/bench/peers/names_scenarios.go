@@ -43,6 +43,7 @@ var scenarios = []scenario{
 	{id: "shared", title: "slowed by another application", entrants: allLocks, delay: linkDelay, isShared: true, rate: 150, clients: 1},
 	{id: "overload-1", title: "capacity 1,000, one client", entrants: allLocks, delay: linkDelay, scriptTime: slowScript, rate: 2000, clients: 1},
 	{id: "overload-20", title: "capacity 1,000, 20 clients", entrants: allLocks, delay: linkDelay, scriptTime: slowScript, rate: 2000, clients: 20},
+	{id: "overload-50", title: "capacity 1,000, 50 clients", entrants: allLocks[:1], delay: linkDelay, scriptTime: slowScript, rate: 2000, clients: 50},
 }
 
 // plan returns the load of a run. A zero window means the default.
@@ -50,6 +51,9 @@ func (s scenario) plan(window time.Duration) load.Plan {
 	p := load.Plan{Seed: 1, Rate: s.rate, Warmup: 500 * time.Millisecond, Window: cmp.Or(window, 1500*time.Millisecond)}
 	if s.scriptTime > 0 || s.isShared { // an overload needs time to build its queues
 		p.Warmup = 2 * time.Second
+	}
+	if s.scriptTime > 0 && s.clients > 1 { // after seconds, the clients of a fleet take each other's queue for distance
+		p.Window *= 10
 	}
 	if s.isShared { // the window must span many slow commands
 		p.Timeout, p.Window = time.Second, 10*p.Window

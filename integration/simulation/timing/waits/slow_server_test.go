@@ -150,6 +150,26 @@ func TestLogAndHookSayWhenCallsAreHeldBack(t *testing.T) {
 	})
 }
 
+// Once connections are refused, commands fail at once and nothing is queued.
+func TestLogSaysThatCallsAreNoLongerHeldBackOnlyAfterAReply(t *testing.T) {
+	const over = "no longer held back"
+	play(t, func(s scene) {
+		c := s.party()
+		s.Servers[0].Stall(4 * time.Second)
+		s.offer(500, 3*time.Second, 200*time.Millisecond, func(ctx context.Context, name string) {
+			assert.Error(s, lockAndUnlock(ctx, c.Client, name))
+		})
+		c.disconnect()
+		time.Sleep(time.Minute)
+		require.Equal(s, 1, c.logged("Redis doesn't reply, so"))
+		require.Zero(s, c.logged(over))
+
+		c.reconnect()
+		require.NoError(s, lockAndUnlock(s.Ctx, c.Client, "n"))
+		require.Equal(s, 1, c.logged(over))
+	})
+}
+
 func TestSheddingCanBeTurnedOff(t *testing.T) {
 	play(t, func(s scene) {
 		s.Servers[0].SetScriptTime(500 * time.Microsecond)
