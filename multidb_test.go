@@ -1,7 +1,3 @@
-//go:build newest
-
-// scripts/newest.sh runs this file, because it needs a newer go-redis than go.mod requires.
-
 package holdfast_test
 
 import (

@@ -12,7 +12,7 @@ require (
 	github.com/holdfast-go/holdfast/holdfasttest v0.0.0
 	github.com/holdfast-go/holdfast/schedule v0.0.0
 	github.com/prometheus/client_golang v1.23.2
-	github.com/redis/go-redis/v9 v9.23.0
+	github.com/redis/go-redis/v9 v9.24.1
 	github.com/stretchr/testify v1.12.1
 	go.opentelemetry.io/otel v1.44.0
 	go.opentelemetry.io/otel/exporters/prometheus v0.66.0

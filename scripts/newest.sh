@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs the tests of the packages that depend on the behavior of go-redis on its newest version, including those with the
-# build tag "newest". go.mod names the oldest supported version, and stays as it is.
+# Runs the tests of the packages that depend on the behavior of go-redis on its newest version.
+# go.mod names the oldest supported version, and stays as it is.
 #
 #   scripts/newest.sh [go test flags]
 set -euo pipefail
@@ -12,7 +12,7 @@ cp go.mod go.sum "$tmp"
 export GOWORK=off
 go get -modfile "$tmp/go.mod" github.com/redis/go-redis/v9@latest
 go list -modfile "$tmp/go.mod" -m github.com/redis/go-redis/v9
-go test -modfile "$tmp/go.mod" -tags newest -race=false -count=1 -timeout 10m "$@" \
+go test -modfile "$tmp/go.mod" -race=false -count=1 -timeout 10m "$@" \
   . ./internal/dial ./internal/numbered ./internal/transport ./pubsub ./test/faults
 
 # Counting the runs of a command depends on how go-redis resends it, which only the simulation shows for a cluster client.

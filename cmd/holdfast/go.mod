@@ -8,7 +8,7 @@ require (
 	github.com/holdfast-go/holdfast v0.0.0-20261230181109-96c5c3082e82
 	github.com/holdfast-go/holdfast/holdfasttest v0.0.0-20261230181109-96c5c3082e82
 	github.com/mattn/go-isatty v0.0.20
-	github.com/redis/go-redis/v9 v9.23.0
+	github.com/redis/go-redis/v9 v9.24.1
 	github.com/stretchr/testify v1.12.1
 	golang.org/x/sys v0.50.0
 )

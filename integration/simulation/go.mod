@@ -7,7 +7,7 @@ require (
 	github.com/holdfast-go/holdfast v0.0.0
 	github.com/holdfast-go/holdfast/integration v0.0.0
 	github.com/holdfast-go/holdfast/schedule v0.0.0
-	github.com/redis/go-redis/v9 v9.23.0
+	github.com/redis/go-redis/v9 v9.24.1
 	github.com/yuin/gopher-lua v1.1.1
 )
 

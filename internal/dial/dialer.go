@@ -32,7 +32,8 @@ type dialer struct {
 func newDialer(u *URL) (*dialer, error) {
 	// In a small pool, handshakes with a frozen primary would leave no connection for the next primary.
 	hasSmallPool := u.Options.MaxActiveConns > 0 && u.Options.MaxActiveConns < redis.DefaultPipelinePoolSize
-	d := &dialer{isPatient: u.Options.DialTimeout == 0 && !hasSmallPool}
+	// On a cluster, the reload of the slot map would wait for a frozen node, and no command would find the next primary.
+	d := &dialer{isPatient: u.Options.DialTimeout == 0 && !hasSmallPool && u.Topology != Cluster}
 	if !u.UseTLS {
 		return d, nil
 	}

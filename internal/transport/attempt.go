@@ -64,7 +64,8 @@ func (t *Transport) runOnPrimary(ctx context.Context, c *script.Call, text scrip
 		}
 	}
 	got := t.send(ctx, c, text, load)
-	if got.err == nil && t.knownRole() == roleUnknown {
+	// Another call may have found a replica while this one was in flight.
+	if known := t.knownRole(); got.err == nil && (known == roleUnknown || known == roleReplica) {
 		got.err = t.refuseReplica(ctx) // the script ran, possibly on a primary, so after an error the caller must undo it
 	}
 	return got
@@ -83,7 +84,7 @@ func (t *Transport) reply(ctx context.Context, c *script.Call, sentAt time.Time,
 		return reply
 	}
 	err := t.diagnose(ctx, got.err)
-	if t.isDemoted(err) || t.suggestsDeadConns(c, sentAt, err) {
+	if t.isDemoted(err) || t.suggestsDeadConns(c, sentAt, got) {
 		t.discardIdleConns(c.Keys[0], sentAt)
 	}
 	class, ran := classify(err), got.val != nil

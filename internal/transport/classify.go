@@ -72,7 +72,7 @@ func classify(err error) errorClass {
 		return retryable
 	case hasReplyPrefix(err, rejectedPrefixes...), raisedInScript(err), errors.Is(err, redis.ErrClosed), isTLSFailure(err):
 		return rejected
-	case isDial(err), isAny(err, redis.ErrPoolTimeout, redis.ErrPoolExhausted, errNoConnection):
+	case isDial(err), isAny(err, redis.ErrPoolTimeout, redis.ErrPoolExhausted, redis.ErrClusterTopologyUnhealthy, errNoConnection):
 		return retryable
 	}
 	return maybeRan
@@ -165,7 +165,7 @@ func partiallyRan(err error) bool {
 }
 
 // WrapError wraps a go-redis error in the sentinel error that callers branch on.
-func WrapError(err error) error { return Redact(wrapError(err)) }
+func WrapError(err error) error { return Redact(wrapError(hideContextDeadline(err))) }
 
 func wrapError(err error) error {
 	if unknown := asUnknownMaster(err); unknown != nil {

@@ -20,17 +20,6 @@ type clusterState struct {
 	refusedProbes    atomic.Int32 // how often that query was refused after such a success
 }
 
-// skipCommandInfo keeps a cluster client from sending COMMAND to a random node before each command, and waiting for that node
-// while it is frozen. go-redis only wants the distance between its keys, which are all in one slot.
-func (t *Transport) skipCommandInfo(cmds ...redis.Cmder) {
-	if t.cluster == nil {
-		return
-	}
-	for _, cmd := range cmds {
-		cmd.SetStepCount(1)
-	}
-}
-
 // setSharding sets how scripts publish. Auto means Off for a cluster client with
 // its own ClusterSlots, such as one for sentinels: there is no real cluster, so other clients don't shard either.
 func (t *Transport) setSharding(mode script.Sharding) {
@@ -52,10 +41,7 @@ func (t *Transport) shardedAt(ctx context.Context, key string) (bool, error) {
 	ctx, cancel := t.sendContext(ctx)
 	defer cancel()
 	mode := script.On
-	probe := redis.NewCmd(ctx, "pubsub", "shardnumsub", key)
-	probe.SetFirstKeyPos(2)
-	t.skipCommandInfo(probe)
-	err := mapConnectTimeout(t.cluster.Process(ctx, probe))
+	err := mapConnectTimeout(t.probeSharding(ctx, key))
 	refusals := t.countRefusedProbe(err)
 	if Unsupported(err, "pubsub") || refusals >= maxRefusedProbes {
 		mode = script.Off
@@ -64,6 +50,22 @@ func (t *Transport) shardedAt(ctx context.Context, key string) (bool, error) {
 	}
 	t.sharding.Store(int32(mode))
 	return mode == script.On, nil
+}
+
+// probeSharding sends a command that only a server with sharded pub/sub knows. go-redis would send it to any node.
+func (t *Transport) probeSharding(ctx context.Context, key string) error {
+	probe := redis.NewCmd(ctx, "pubsub", "shardnumsub", key)
+	if key == "" {
+		return t.cluster.Process(ctx, probe)
+	}
+	node, err := t.cluster.MasterForKey(ctx, key)
+	if err == nil {
+		err = node.Process(ctx, probe)
+	}
+	if err != nil && !IsReply(err) { // the node may have failed
+		t.cluster.ReloadState(ctx)
+	}
+	return err
 }
 
 // CountsSubscribers implements script.Transport.

@@ -24,6 +24,9 @@ const (
 	// silentTime is how long a server must have left commands without a reply to count as silent. Its connections may then
 	// be dead, or it may hang, so one new connection at a time finds out.
 	silentTime = 500 * time.Millisecond
+	// lateConnInterval is how often a batch that may not connect yet looks for an idle connection. A dial goes on after its
+	// batch has timed out, and go-redis doesn't tell when it succeeds.
+	lateConnInterval = 100 * time.Millisecond
 )
 
 // conns is what a server knows about its connections.

@@ -43,9 +43,11 @@ func (t *Transport) isDemoted(err error) bool {
 }
 
 // suggestsDeadConns reports whether the failure of a call is a reason to distrust the idle connections.
-func (t *Transport) suggestsDeadConns(c *script.Call, sentAt time.Time, err error) bool {
-	// A timeout of a new connection says nothing about the others. go-redis strips the OpError from it.
-	if _, established := errors.AsType[*net.OpError](err); !established || failureOf(err) != failTimeout {
+func (t *Transport) suggestsDeadConns(c *script.Call, sentAt time.Time, got outcome) bool {
+	// A timeout of a new connection says nothing about the others. go-redis strips the OpError from it, except at the
+	// fixed deadline of an inline command. That command then hasn't been written.
+	_, hasOpError := errors.AsType[*net.OpError](got.err)
+	if isNewConn := !hasOpError || c.Inline && !got.hasUnseenRun; isNewConn || failureOf(got.err) != failTimeout {
 		return false
 	}
 	return !hasOwnTimeout(c) || sentAt.Sub(t.createdAt)-time.Duration(t.lastAnswered.Load()) > quietPeriod
@@ -55,6 +57,19 @@ func idleConns(rdb redis.UniversalClient) (n uint32) {
 	if stats := rdb.PoolStats(); stats != nil {
 		if n = stats.IdleConns; stats.PipelineStats != nil {
 			n += stats.PipelineStats.IdleConns
+		}
+	}
+	return n
+}
+
+// dials returns how often go-redis has tried to open a connection to the server, or 0 if the node is unknown.
+func (s *server) dials() (n uint32) {
+	if s.node == nil {
+		return 0
+	}
+	if stats := s.node.PoolStats(); stats != nil {
+		if n = stats.Misses; stats.PipelineStats != nil {
+			n += stats.PipelineStats.Misses
 		}
 	}
 	return n

@@ -38,8 +38,8 @@
 // spread over the round trip, so they don't wait for a reply. A batch leaves only when go-redis has a connection for it,
 // because its pools know nothing of priorities, and open any number of connections at once.
 //
-// Some reads bypass the queue: plain queries without TLS, whose connections are cheap, the scans of node.go, and the
-// questions about the topology, the role and sharding.
+// Some reads bypass the queue: the scans of node.go, the questions about the topology and sharding, and, without TLS, plain
+// queries and the question about the role.
 //
 // # Failures
 //
@@ -47,6 +47,8 @@
 //	                        gates pause
 //	commands time out       batches get smaller, which limits the retries and releases in flight too
 //	connections are dead    the other batches go on, on new connections if necessary; see discard.go for idle ones
+//	dials hang              any idle connection carries any batch, whichever pool of go-redis it is in
+//	a cluster node hangs    the slot map is reloaded until another node has its slots
 //	a replica is down       WAITs block, but never on the last connection, which is for releases
 //	the process is slow     a renewal gets the next connection, and has a longer timeout (Transport.Batch)
 //

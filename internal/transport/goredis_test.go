@@ -82,6 +82,36 @@ func TestGoRedisMaxActiveConnsLimitsOnlyMainPool(t *testing.T) {
 	})
 }
 
+// write.go borrows a connection of the main pool for a pipeline.
+func TestGoRedisWatchWithoutKeysSendsNothingAndUsesMainPool(t *testing.T) {
+	withFakeRedis(t, func(t *testing.T, f *fakeRedis) {
+		rdb := f.client(redis.Options{})
+		require.NoError(t, sendAlone(t.Context(), rdb, onceCmd("ping")))
+		before := len(f.seen(""))
+		require.NoError(t, rdb.Watch(t.Context(), func(tx *redis.Tx) error {
+			_, err := tx.Pipelined(t.Context(), func(pipe redis.Pipeliner) error { return pipe.Process(t.Context(), onceCmd("ping")) })
+			return err
+		}))
+		require.Len(t, f.seen(""), before+1)
+		require.Equal(t, poolCounts{mainOpen: 1, mainIdle: 1}, countPools(rdb))
+	})
+}
+
+// discard.go counts the attempts to connect, also those that fail.
+func TestGoRedisCountsEachDialAsAMiss(t *testing.T) {
+	withFakeRedis(t, func(t *testing.T, f *fakeRedis) {
+		rdb := f.client(redis.Options{DialerRetries: 1})
+		for range 2 {
+			require.NoError(t, sendAlone(t.Context(), rdb, onceCmd("ping")))
+		}
+		f.onDial = dropDial
+		require.Error(t, sendPiped(expiring(t), rdb, onceCmd("ping")))
+		require.EqualValues(t, 1, rdb.PoolStats().Misses)
+		require.EqualValues(t, 1, rdb.PoolStats().PipelineStats.Misses)
+		time.Sleep(time.Minute) // for the dial to end
+	})
+}
+
 // conns.go and route.go keep a connection of the main pool for a pipeline while the server refuses new connections.
 func TestGoRedisPipelineUsesMainPoolAfterFailingToConnect(t *testing.T) {
 	for name, refuse := range map[string]func(*fakeRedis){
@@ -143,12 +173,14 @@ func TestGoRedisStripsOpErrorOnlyFromHandshakeTimeout(t *testing.T) {
 	}
 }
 
-// discard.go and timeout.go take this timeout of an inline command for a failure to connect.
-func TestGoRedisHandshakeTimeoutAtFixedDeadlineIsBareContextError(t *testing.T) {
+// discard.go can't tell this timeout of an inline command from that of a read by its OpError.
+func TestGoRedisHandshakeTimeoutAtFixedDeadlineKeepsOpError(t *testing.T) {
 	withFakeRedis(t, func(t *testing.T, f *fakeRedis) {
 		f.script("hello", noReply)
 		err := sendAlone(expiring(t), f.client(redis.Options{ContextTimeoutEnabled: true}), onceCmd("ping"))
-		require.Equal(t, context.DeadlineExceeded, err)
+		require.ErrorIs(t, err, os.ErrDeadlineExceeded)
+		require.ErrorAs(t, err, new(*net.OpError))
+		require.NotErrorIs(t, err, context.DeadlineExceeded)
 	})
 }
 
@@ -263,8 +295,8 @@ func TestGoRedisReturnsBareContextErrorWhileDialing(t *testing.T) {
 	}
 }
 
-// timeout.go takes any other timeout to mean that the command may have run.
-func TestGoRedisReadTimeoutIsNoContextError(t *testing.T) {
+// timeout.go must compare context errors with ==, because after a read's timeout the command may have run.
+func TestGoRedisReadTimeoutAtFixedDeadlineMatchesContextErrorButIsNotBare(t *testing.T) {
 	for how, send := range map[string]sendFunc{"alone": sendAlone, "pipeline": sendPiped} {
 		runWithFakeRedis(t, how, func(t *testing.T, f *fakeRedis) {
 			f.script("ping", noReply, noReply)
@@ -276,7 +308,7 @@ func TestGoRedisReadTimeoutIsNoContextError(t *testing.T) {
 				require.ErrorAs(t, err, new(*net.OpError))
 				require.NotErrorIs(t, err, context.Canceled)
 			}
-			require.NotErrorIs(t, fixed, context.DeadlineExceeded)
+			require.ErrorIs(t, fixed, context.DeadlineExceeded)
 			require.NotErrorIs(t, sliding, context.DeadlineExceeded)
 		})
 	}
@@ -356,13 +388,13 @@ func TestGoRedisReportsClosedClientBeforeCanceledContext(t *testing.T) {
 	})
 }
 
-// transport.go expects ErrClosed from the lookup of that node if the slot map was never loaded.
-func TestGoRedisReportsClosedClusterWithoutSlotMapBeforeCanceledContext(t *testing.T) {
+// transport.go gets no ErrClosed from the lookup of that node if the slot map was never loaded.
+func TestGoRedisReportsCanceledContextBeforeClosedClusterWithoutSlotMap(t *testing.T) {
 	withFakeRedis(t, func(t *testing.T, f *fakeRedis) {
 		rdb := f.cluster()
 		require.NoError(t, rdb.Close())
 		_, err := rdb.MasterForKey(canceled(t), keyOnA)
-		require.ErrorIs(t, err, redis.ErrClosed)
+		require.Same(t, context.Canceled, err)
 	})
 }
 
@@ -460,30 +492,32 @@ func TestGoRedisWatchRequiresAKeyOnlyWithShards(t *testing.T) {
 	})
 }
 
-// cluster.go sets a step count, so that a command doesn't wait for COMMAND on a node that may be frozen.
-func TestGoRedisClusterSendsCOMMANDOnlyForSingleCommandWithoutStepCount(t *testing.T) {
+// unwrap.go recognizes a MultiDBClient by the name of its type.
+func TestGoRedisMultiDBClientIsAUniversalClientOfThatName(t *testing.T) {
+	t.Parallel()
+	require.Equal(t, "*redis.MultiDBClient", fmt.Sprintf("%T", redis.UniversalClient((*redis.MultiDBClient)(nil))))
+}
+
+// write.go sends commands as they are. A COMMAND before them would wait for a random node, which may be frozen.
+func TestGoRedisClusterSendsNoCOMMAND(t *testing.T) {
 	withFakeRedis(t, func(t *testing.T, f *fakeRedis) {
-		rdb, cmd := f.cluster(), onceCmd("evalsha", "sha", 1, keyOnA)
-		cmd.SetStepCount(1)
-		require.NoError(t, sendAlone(t.Context(), rdb, cmd))
+		rdb := f.cluster()
+		require.NoError(t, sendAlone(t.Context(), rdb, onceCmd("evalsha", "sha", 1, keyOnA)))
 		require.NoError(t, sendPiped(t.Context(), rdb, onceCmd("evalsha", "sha", 1, keyOnA)))
 		require.Empty(t, f.seen("command"))
-		require.NoError(t, sendAlone(t.Context(), rdb, onceCmd("evalsha", "sha", 1, keyOnA)))
-		require.NotEmpty(t, f.seen("command"))
 	})
 }
 
-// cluster.go sends its query for sharded pub/sub to the node of a key, because another node may be frozen.
-func TestGoRedisClusterRoutesShardNumSubByFirstKeyPos(t *testing.T) {
+// cluster.go must choose the node for its query for sharded pub/sub itself, because another node may be frozen.
+func TestGoRedisClusterRoutesShardNumSubToAnyNodeDespiteFirstKeyPos(t *testing.T) {
 	withFakeRedis(t, func(t *testing.T, f *fakeRedis) {
 		rdb := f.cluster()
 		for range manyDraws {
 			cmd := onceCmd("pubsub", "shardnumsub", keyOnA)
 			cmd.SetFirstKeyPos(2)
-			cmd.SetStepCount(1)
 			require.NoError(t, sendAlone(t.Context(), rdb, cmd))
 		}
-		require.Equal(t, []string{addrA}, f.serversOf("pubsub"))
+		require.Equal(t, []string{addrA, addrB}, f.serversOf("pubsub"))
 	})
 }
 
@@ -499,16 +533,15 @@ func TestGoRedisCanceledClusterPipelineSetsErrorButKeepsValue(t *testing.T) {
 	})
 }
 
-// slotmap.go starts further loads, so that one of them begins with a node that isn't frozen.
-func TestGoRedisConcurrentSlotMapLoadsDrawTheirOwnOrder(t *testing.T) {
+// slotmap.go asks for the slot map once for each command that waits for it.
+func TestGoRedisConcurrentSlotMapLoadsShareOneQuery(t *testing.T) {
 	withFakeRedis(t, func(t *testing.T, f *fakeRedis) {
 		f.script("cluster", slices.Repeat([]string{noReply}, manyDraws)...)
 		rdb := f.cluster()
 		for range manyDraws {
 			go func() { _, _ = rdb.MasterForKey(t.Context(), "") }() // ends when the client is closed
 		}
-		require.Len(t, f.seen("cluster"), manyDraws)
-		require.Equal(t, []string{addrA, addrB}, f.serversOf("cluster"))
+		require.Len(t, f.seen("cluster"), 1)
 	})
 }
 

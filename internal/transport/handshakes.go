@@ -12,7 +12,7 @@ import (
 const (
 	// maxHandshakeBackoff is the longest pause after an attempt to connect has failed.
 	maxHandshakeBackoff = 3 * time.Second
-	// maxGrowthDelay is the longest that a further connection is put off while replies are slow.
+	// maxGrowthDelay is the longest that a further connection is put off while replies are slow, but arrive.
 	maxGrowthDelay = 10 * time.Second
 	// promptSlack is by how much a prompt reply may exceed twice the fastest.
 	promptSlack = 10 * time.Millisecond
@@ -40,7 +40,7 @@ func (h *handshakes) ended(now time.Time, took time.Duration, hasFailed bool) {
 }
 
 // scheduleHandshakeLocked decides and returns when a connection may be opened for b, which can also wait for one that is in
-// use. The zero time means now.
+// use. That may be in the past.
 func (s *server) scheduleHandshakeLocked(now time.Time, b *batch) time.Time {
 	h, c := &s.conns.handshakes, &s.batches.byClass[b.class]
 	isPrompt := max(s.conns.silence(now), c.roundTrip) <= 2*h.fastest+promptSlack
@@ -49,5 +49,6 @@ func (s *server) scheduleHandshakeLocked(now time.Time, b *batch) time.Time {
 	} else if h.slowAddAt.IsZero() {
 		h.slowAddAt = now.Add(rand.N(maxGrowthDelay))
 	}
-	return h.slowAddAt
+	// A shorter read timeout would have replaced the silent connection by then.
+	return earlier(h.slowAddAt, now.Add(connectTimeout-s.conns.silence(now)))
 }

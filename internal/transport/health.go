@@ -36,7 +36,9 @@ func failureOf(err error) int32 {
 	timeout, ok := errors.AsType[net.Error](err)
 	switch {
 	case hasReplyPrefix(err, "READONLY", "MASTERDOWN"), isDial(err) && !errors.Is(err, context.Canceled):
-		return failDisconnect // before the next case: a dial timeout matches DeadlineExceeded
+		return failDisconnect
+	case isSocketTimeout(err): // before the next case: it may match DeadlineExceeded
+		return failTimeout
 	case replyText(err) != "",
 		isAny(err, context.Canceled, context.DeadlineExceeded),
 		isAny(err, redis.ErrClosed, redis.ErrPoolTimeout, redis.ErrPoolExhausted):

@@ -29,6 +29,7 @@ func TestFailureOf(t *testing.T) {
 		"refused":                   {&net.OpError{Op: "dial", Err: errors.New("connection refused")}, failDisconnect},
 		"broken":                    {io.EOF, failDisconnect},
 		"read timeout":              {&net.OpError{Op: "read", Err: os.ErrDeadlineExceeded}, failTimeout},
+		"at a context's deadline":   {errors.Join(context.DeadlineExceeded, os.ErrDeadlineExceeded), failTimeout},
 		"the pool":                  {redis.ErrPoolTimeout, failNone},
 		"not a master":              {reply("READONLY You can't write against a read only replica."), failDisconnect},
 		"another reply":             {reply("ERR wrong number of arguments"), failNone},

@@ -75,10 +75,10 @@ func (p *pools) look(node redis.UniversalClient) (free poolStates, ok bool) {
 	return free, true
 }
 
-// Send sends the command that add makes to a server, outside the batches. If the application keeps the main pool busy,
-// as with BLPOP, it uses a pipeline.
+// Send sends the command that add makes to a server, outside the batches. It uses a pipeline if that gets a connection
+// sooner.
 func Send[C redis.Cmder](ctx context.Context, node redis.UniversalClient, add func(redis.Cmdable) C) C {
-	if !isPoolBusy(Unwrap(node)) {
+	if !prefersPipeline(Unwrap(node)) {
 		return add(node)
 	}
 	pipe := node.Pipeline()
@@ -99,12 +99,16 @@ func SendArgs(ctx context.Context, node redis.UniversalClient, args ...any) *red
 	})
 }
 
-// isPoolBusy reports whether all connections in the main pool of a single server's client are in use.
-func isPoolBusy(rdb redis.UniversalClient) bool {
+// prefersPipeline reports whether a single command of a single server's client should be sent as a pipeline. The main pool
+// then has no idle connection, and either the pipeline pool has one, or the application fills the main pool, as with BLPOP.
+func prefersPipeline(rdb redis.UniversalClient) bool {
 	node, _ := rdb.(*redis.Client)
 	if node == nil {
 		return false
 	}
 	stats := node.PoolStats()
-	return stats.IdleConns == 0 && int(stats.TotalConns) >= mainPoolSize(node.Options()) && stats.PipelineStats != nil
+	if stats.IdleConns > 0 || stats.PipelineStats == nil {
+		return false
+	}
+	return stats.PipelineStats.IdleConns > 0 || int(stats.TotalConns) >= mainPoolSize(node.Options())
 }

@@ -96,6 +96,7 @@ func (s *server) enqueue(b *batch) {
 		route, ok := s.requestRouteLocked(now, b, false)
 		if ok {
 			s.startLocked(now, b, route)
+			s.reloadIfSilentLocked(now)
 			return
 		}
 	}
@@ -128,6 +129,7 @@ func (s *server) dispatchLocked(now time.Time) {
 		}
 		if next == nil {
 			s.pauseGatesLocked(now)
+			s.reloadIfSilentLocked(now)
 			return
 		}
 		isStopped[next.class] = !s.dispatchFirstLocked(now, next)

@@ -43,7 +43,8 @@ func (t *Transport) ReadWith(ctx context.Context, read func() error) error {
 }
 
 // avoidDeadConns calls read, which sends read-only commands to the server of key. If that takes the read timeout, it
-// closes the idle connections and calls read again. On its own, go-redis would retry on one after the other.
+// calls read again. First it closes the idle connections, because go-redis would retry on one after the other. But it keeps
+// them if a connection was opened meanwhile: either that is what timed out, or read now gets a new connection.
 func (t *Transport) avoidDeadConns(ctx context.Context, key string, read func(context.Context) error) error {
 	if t.cfg.ReadTimeout <= 0 {
 		return read(ctx)
@@ -63,12 +64,16 @@ func (t *Transport) avoidDeadConns(ctx context.Context, key string, read func(co
 		}
 		return timedOut, err
 	}
-	sentAt := time.Now()
+	s := t.serverOf(key)
+	sentAt, dials := time.Now(), s.dials()
 	timedOut, err := attempt()
-	if timedOut && ctx.Err() == nil {
-		t.discardIdleConns(key, sentAt)
-		_, err = attempt()
+	if !timedOut || ctx.Err() != nil {
+		return err
 	}
+	if s.node != nil && s.dials() == dials {
+		t.discardIdleConns(key, sentAt)
+	}
+	_, err = attempt()
 	return err
 }
 
@@ -81,12 +86,7 @@ func (t *Transport) read(ctx context.Context, key string, cmd redis.Cmder) error
 	case t.readsFromReplicas():
 		return t.readFromShardPrimary(ctx, key, cmd)
 	case t.knownRole() == roleHidden:
-		s := t.serverOf(key)
-		if !s.conns.hasTLS {
-			return t.writeAlone(ctx, s, cmd)
-		}
-		t.readInBatch(ctx, s, &batch{class: readOnly, cmds: []redis.Cmder{cmd}})
-		return cmd.Err()
+		return t.readWithoutRole(ctx, t.serverOf(key), cmd)
 	}
 	sentAt := time.Now()
 	got := t.readAndAskRole(ctx, cmd)
@@ -111,6 +111,7 @@ func (t *Transport) readFromShardPrimary(ctx context.Context, key string, cmd re
 	for attempt := 1; ; attempt++ {
 		node, err := t.cluster.MasterForKey(ctx, key)
 		if err != nil {
+			t.cluster.ReloadState(ctx) // the slot map may say that the primary has failed
 			return err
 		}
 		got := readWithRole(ctx, node.Pipeline(), cmd)
@@ -134,13 +135,26 @@ func (t *Transport) readFromShardPrimary(ctx context.Context, key string, cmd re
 	}
 }
 
+// readWithoutRole sends a command that only reads. With TLS it waits in the queue, where it starts no handshake of its own.
+func (t *Transport) readWithoutRole(ctx context.Context, s *server, cmd redis.Cmder) error {
+	if !s.conns.hasTLS {
+		return t.writeAlone(ctx, s, cmd)
+	}
+	t.readInBatch(ctx, s, &batch{class: readOnly, cmds: []redis.Cmder{cmd}})
+	return cmd.Err()
+}
+
 // readAndAskRole is readWithRole on a single server. Scripts share batches. So do other commands with TLS, where each would
 // otherwise start a handshake while Redis is slow.
-func (t *Transport) readAndAskRole(ctx context.Context, cmd redis.Cmder) role {
-	if _, isScript := cmd.(*command); !isScript && !t.defaultServer.conns.hasTLS {
-		return readWithRole(ctx, t.rdb.Pipeline(), cmd)
+func (t *Transport) readAndAskRole(ctx context.Context, cmd redis.Cmder) (got role) {
+	s := t.defaultServer
+	if _, isScript := cmd.(*command); isScript || s.conns.hasTLS {
+		return t.readInBatch(ctx, s, &batch{class: readOnly, asksRole: true, cmds: []redis.Cmder{cmd}}).role
 	}
-	return t.readInBatch(ctx, t.defaultServer, &batch{class: readOnly, asksRole: true, cmds: []redis.Cmder{cmd}}).role
+	free, _ := s.conns.lookUnreserved(s.node)
+	r := route{borrows: free[pipelinePool].idle <= 0 && free[mainPool].idle > 0}
+	r.pipeline(ctx, t.rdb, func(pipe redis.Pipeliner) { got = readWithRole(ctx, pipe, cmd) })
+	return got
 }
 
 // readInBatch is sendBatch for a batch of one command that only reads.

@@ -31,8 +31,8 @@ func (e replicaError) Error() string { return string(e) }
 func (replicaError) RedisError() {}
 
 const (
-	errWritableReplica = replicaError("READONLY the server is a replica, although it accepts writes")
-	errDemoted         = replicaError("READONLY the server has become a replica, and its data may be stale")
+	errReplica = replicaError("READONLY the server is a replica")
+	errDemoted = replicaError("READONLY the server has become a replica, and its data may be stale")
 )
 
 func (t *Transport) knownRole() role { return role(t.role.Load()) }
@@ -81,17 +81,17 @@ func (t *Transport) recordRole(got role) {
 	}
 }
 
-// refuseReplica returns errWritableReplica if the server is a replica. Concurrent callers share one HELLO. If that
+// refuseReplica returns errReplica if the server is a replica. Concurrent callers share one HELLO. If that
 // fails, the next write checks again.
 func (t *Transport) refuseReplica(ctx context.Context) error {
 	_, err, _ := t.askingRole.Do("", func() (any, error) {
 		ctx, cancel := t.sendContext(context.WithoutCancel(ctx))
 		defer cancel()
 		hello := newCommand(ctx, "hello")
-		hello.SetErr(t.writeAlone(ctx, t.defaultServer, hello))
+		hello.SetErr(t.readWithoutRole(ctx, t.defaultServer, hello))
 		t.recordRole(roleOf(&hello.Cmd))
 		if t.knownRole() == roleReplica {
-			return nil, errWritableReplica
+			return nil, errReplica
 		}
 		return nil, nil
 	})

@@ -7,6 +7,8 @@ type route struct {
 	pool poolID
 	// isSingle means that its one command isn't sent as a pipeline.
 	isSingle bool
+	// borrows means that its pipeline takes a connection of the main pool, although go-redis would open one of its own.
+	borrows bool
 	// opens means that it needs a new connection.
 	opens bool
 }
@@ -16,7 +18,7 @@ type routeState struct {
 	// The batch.
 	class        class
 	isUrgent     bool
-	maySingle    bool // it is one plain command, which needs no pipeline
+	maySingle    bool // it is one command without WAIT or HELLO, which needs no pipeline
 	hasFollowers bool // other commands wait to go with it
 
 	// The server.
@@ -42,18 +44,17 @@ type routeChoice struct {
 func (r *routeState) choose() routeChoice {
 	free := r.available()
 	single, piped := route{pool: mainPool, isSingle: true}, route{pool: free.forPipeline()}
-	hasSingle := r.maySingle && free[mainPool].idle > 0
 	switch {
 	case !r.isClosed && !r.maySpareConn():
 		return routeChoice{waits: true}
-	case hasSingle && !r.hasFollowers:
+	case r.maySingle && !r.hasFollowers && free[mainPool].idle > 0:
 		return routeChoice{route: single}
 	case free[piped.pool].idle > 0, free[piped.pool].isFull, r.isClosed:
 		return routeChoice{route: piped}
 	case free[mainPool].idle > 0 && r.isFallingBack && !r.hasTLS: // go-redis first tries to connect
 		return routeChoice{route: route{pool: mainPool}}
-	case hasSingle && r.using[pipelinePool] == 0:
-		return routeChoice{route: single, grows: true}
+	case free[mainPool].idle > 0 && r.using[pipelinePool] == 0:
+		return routeChoice{route: route{pool: mainPool, isSingle: r.maySingle, borrows: !r.maySingle}, grows: true}
 	case r.using[pipelinePool] > 0, r.using[mainPool] > 0 && (r.maySingle || piped.pool == mainPool):
 		// Wait for the connection that is in use. Sent alone, the batch would take a connection and leave its followers waiting.
 		return routeChoice{waits: true, grows: true}
@@ -98,7 +99,7 @@ func (r *routeState) maySpareConn() bool {
 // requestRouteLocked chooses the route of b, and opens a connection in the background if the choice asks for one. It returns
 // false if b must wait, and has then set the timer if only time is missing.
 func (s *server) requestRouteLocked(now time.Time, b *batch, hasFollowers bool) (_ route, ok bool) {
-	c, maySingle := &s.conns, b.class == plain && len(b.cmds) == 1
+	c, maySingle := &s.conns, len(b.cmds) == 1 && b.class != replicated && !b.asksRole
 	if b.isInline { // it fails quickly, and looking at the pools would slow the fast path
 		return route{pool: mainPool, isSingle: true}, true
 	}
@@ -118,7 +119,7 @@ func (s *server) requestRouteLocked(now time.Time, b *batch, hasFollowers bool) 
 	}
 	if choice.route.opens {
 		if at := s.openAtLocked(now, b); now.Before(at) {
-			s.dispatchAtLocked(now, at)
+			s.dispatchAtLocked(now, earlier(at, now.Add(lateConnInterval)))
 			return route{}, false
 		}
 	}

@@ -11,6 +11,7 @@ func TestChoiceOfARoute(t *testing.T) {
 		single    = route{pool: mainPool, isSingle: true}
 		piped     = route{pool: pipelinePool}
 		onMain    = route{pool: mainPool}
+		borrowed  = route{pool: mainPool, borrows: true}
 		newPiped  = route{pool: pipelinePool, opens: true}
 		oneIdle   = poolState{open: 1, idle: 1}
 		oneInUse  = poolState{open: 1}
@@ -30,7 +31,10 @@ func TestChoiceOfARoute(t *testing.T) {
 			routeState{maySingle: true, pools: usual}, routeChoice{route: route{pool: mainPool, isSingle: true, opens: true}},
 		},
 		"with TLS it opens one that batches can use too": {routeState{maySingle: true, pools: withTLS}, routeChoice{route: newPiped}},
-		"the first WAIT opens a pipeline's connection":   {routeState{class: replicated, pools: usual}, routeChoice{route: newPiped}},
+		"a pipeline rather borrows a connection of the main pool": {
+			routeState{pools: withTLS, free: poolStates{mainPool: oneIdle}}, routeChoice{route: borrowed, grows: true},
+		},
+		"the first WAIT opens a pipeline's connection": {routeState{class: replicated, pools: usual}, routeChoice{route: newPiped}},
 		"a lone command prefers the main pool": {
 			routeState{maySingle: true, pools: usual, free: poolStates{oneIdle, oneIdle}}, routeChoice{route: single},
 		},
@@ -73,7 +77,7 @@ func TestChoiceOfARoute(t *testing.T) {
 			waitsGrow,
 		},
 		"or the attempt costs a handshake": {
-			routeState{pools: withTLS, free: poolStates{mainPool: oneIdle}, isFallingBack: true}, routeChoice{route: newPiped},
+			routeState{pools: withTLS, free: poolStates{mainPool: oneIdle}, isFallingBack: true}, routeChoice{route: borrowed, grows: true},
 		},
 		"no WAIT takes the last connection": {routeState{class: replicated, pools: small, free: noPipelinePool, inFlight: 1, ofClass: 1}, waits},
 		"a release does":                    {routeState{maySingle: true, pools: small, free: noPipelinePool, inFlight: 1}, routeChoice{route: single}},

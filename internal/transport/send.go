@@ -81,7 +81,7 @@ func (t *Transport) sendBatch(ctx context.Context, s *server, b *batch) *batch {
 	if len(b.followers) > 0 {
 		b.cmds = slices.Grow(b.cmds, len(b.followers)+1) // and WAIT
 		for _, follower := range b.followers {
-			b.cmds = append(b.cmds, follower.cmds...)
+			b.cmds, b.asksRole = append(b.cmds, follower.cmds...), b.asksRole || follower.asksRole
 		}
 	}
 	s.conns.arrive(b)

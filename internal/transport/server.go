@@ -23,6 +23,9 @@ type server struct {
 	// that a slow replica doesn't hold back that work.
 	gates []*throttle.Gate
 
+	// reloadSlots makes a cluster client reload its slot map in the background. It is nil unless the server is a node.
+	reloadSlots func()
+
 	stop func() bool // lets the server be collected before the client is closed
 
 	discards       discards
@@ -34,8 +37,10 @@ type server struct {
 	batches batches
 	conns   conns
 	movedAt time.Time // of the last reply that arrived while others waited for their turn
-	timer   *time.Timer
-	timerAt time.Time // zero unless the timer is set
+	// reloadedAt is when the server's silence last caused a reload of the slot map.
+	reloadedAt time.Time
+	timer      *time.Timer
+	timerAt    time.Time // zero unless the timer is set
 }
 
 func newServer(cfg *Config, node, client redis.UniversalClient) *server {
@@ -87,6 +92,7 @@ func (t *Transport) serverAt(node *redis.Client) *server {
 		}
 		t.nodes[addr] = newServer(&t.cfg, node, node)
 		t.nodes[addr].nodeAddr = addr
+		t.nodes[addr].reloadSlots = func() { t.cluster.ReloadState(context.Background()) }
 	}
 	return t.nodes[addr]
 }
@@ -115,6 +121,13 @@ func (s *server) isClosed() bool { return task.IsClosed(s.cfg.Tasks.Done()) }
 
 func later(a, b time.Time) time.Time {
 	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+func earlier(a, b time.Time) time.Time {
+	if b.Before(a) {
 		return b
 	}
 	return a

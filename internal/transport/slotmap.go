@@ -2,20 +2,17 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
-// A new cluster client of go-redis asks its addresses for the slot map one after another, in random order, so a frozen
-// node can use up the time of a command for a healthy node. The order can't be chosen, but each concurrent load draws
-// its own.
-const (
-	// slotLoadDelay is how long the loads in flight may take before another starts.
-	slotLoadDelay = 75 * time.Millisecond
-	maxSlotLoads  = 16
-)
-
-// awaitSlotMap blocks until a cluster client has its first slot map. It returns an error only if no node replied in
-// time. The command that follows meets any other failure again, and diagnoses it.
+// awaitSlotMap blocks until a new cluster client has tried to load its slot map. It returns an error only if ctx ends first.
+// The command that follows meets any other failure again, and diagnoses it.
+//
+// go-redis asks its addresses one after another, in random order. A frozen node uses up the time of an attempt, and the
+// next attempt would draw a new order. So the load doesn't end with an attempt.
 func (t *Transport) awaitSlotMap(ctx context.Context) error {
 	if t.cluster == nil || t.hasSlotMap.Load() {
 		return nil
@@ -23,35 +20,33 @@ func (t *Transport) awaitSlotMap(ctx context.Context) error {
 	if o := t.cluster.Options(); len(o.Addrs) < 2 || o.ClusterSlots != nil {
 		return nil
 	}
+	ended := make(chan struct{})
+	isOpen := t.cfg.Tasks.Go(func() { // go-redis shares one load between concurrent callers
+		defer close(ended)
+		if _, err := t.cluster.MasterForKey(t.cfg.Tasks.Context(), ""); err == nil || errors.Is(err, redis.ErrClusterTopologyUnhealthy) {
+			t.hasSlotMap.Store(true)
+		}
+	})
+	if !isOpen {
+		return nil
+	}
 	select {
-	case loaded := <-t.loadingSlots.DoChan("", func() (any, error) { return nil, t.loadSlotMap(context.WithoutCancel(ctx)) }):
-		return loaded.Err
+	case <-ended:
+		return nil
 	case <-ctx.Done():
 		return errNoConnection
 	}
 }
 
-// loadSlotMap starts loads until one of them returns.
-func (t *Transport) loadSlotMap(ctx context.Context) error {
-	ctx, cancel := t.sendContext(ctx)
-	defer cancel()
-	returned := make(chan struct{}, maxSlotLoads)
-	load := func() {
-		if _, err := t.cluster.MasterForKey(ctx, ""); err == nil {
-			t.hasSlotMap.Store(true)
-		}
-		returned <- struct{}{}
+// reloadIfSilentLocked reloads the slot map at intervals while batches wait for a silent node, whose replica may have taken
+// over. A failed attempt causes a reload too, but with TLS the next attempt can be many seconds away.
+func (s *server) reloadIfSilentLocked(now time.Time) {
+	if s.reloadSlots == nil || s.conns.silentSince.IsZero() || s.batches.inFlight()+s.batches.waiting() == 0 {
+		return
 	}
-	for loads := 0; ; loads++ {
-		if loads < maxSlotLoads && !t.cfg.Tasks.Go(load) {
-			return nil // the client is closed
-		}
-		select {
-		case <-returned:
-			return nil
-		case <-ctx.Done():
-			return errNoConnection
-		case <-time.After(slotLoadDelay):
-		}
+	if now.Sub(later(s.conns.silentSince, s.reloadedAt)) >= connectTimeout {
+		s.reloadedAt = now
+		s.reloadSlots()
 	}
+	s.dispatchAtLocked(now, later(s.conns.silentSince, s.reloadedAt).Add(connectTimeout))
 }

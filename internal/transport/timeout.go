@@ -2,8 +2,11 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net"
 	"os"
+	"strings"
 	"time"
 )
 
@@ -54,10 +57,38 @@ func (c stepContext) Deadline() (time.Time, bool) { return time.Now().Add(c.time
 var errNoConnection = fmt.Errorf("no connection in time: %w", os.ErrDeadlineExceeded)
 
 // mapConnectTimeout returns errNoConnection if err is a timeout while connecting, and err otherwise. go-redis returns
-// the bare context error only while connecting, never for a read.
+// the bare context error only while connecting. The timeout of a read may match it too, but then the command may have run.
 func mapConnectTimeout(err error) error {
 	if err == context.Canceled || err == context.DeadlineExceeded { //nolint:errorlint,err113 // see above
 		return errNoConnection
 	}
 	return err
 }
+
+// isSocketTimeout reports whether a dial, a read or a write has timed out, as opposed to a context.
+func isSocketTimeout(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Timeout() || errors.Is(err, os.ErrDeadlineExceeded)
+}
+
+// hideContextDeadline keeps the timeout of a socket from matching context.DeadlineExceeded, which callers take for their
+// own deadline. Package net and go-redis make it match if the deadline came from a context.
+func hideContextDeadline(err error) error {
+	if errors.Is(err, context.DeadlineExceeded) && isSocketTimeout(err) {
+		return socketTimeoutError{err}
+	}
+	return err
+}
+
+// socketTimeoutError matches what its cause matches, but os.ErrDeadlineExceeded in place of context.DeadlineExceeded.
+type socketTimeoutError struct{ cause error }
+
+func (e socketTimeoutError) Error() string {
+	return strings.ReplaceAll(e.cause.Error(), context.DeadlineExceeded.Error()+": ", "")
+}
+
+func (e socketTimeoutError) Is(target error) bool {
+	return target == os.ErrDeadlineExceeded || target != context.DeadlineExceeded && errors.Is(e.cause, target)
+}
+
+func (e socketTimeoutError) As(target any) bool { return errors.As(e.cause, target) }

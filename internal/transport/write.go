@@ -20,28 +20,43 @@ func (t *Transport) write(ctx context.Context, s *server, b *batch) {
 		defer cancel()
 		ctx = bound
 	}
-	switch {
-	case b.asksRole:
-		b.role = readWithRole(ctx, t.rdb.Pipeline(), b.cmds...)
-	case b.class == readOnly:
-		t.skipCommandInfo(b.cmds...)
-		execReads(ctx, t.rdb.Pipeline(), b.cmds)
-	case b.route.isSingle:
-		t.skipCommandInfo(b.cmds[0])
+	if b.route.isSingle {
 		b.cmds[0].SetErr(t.rdb.Process(ctx, b.cmds[0]))
-	case b.class == plain:
-		exec(ctx, t.rdb.Pipeline(), b.cmds)
-	default:
-		// WAIT covers all earlier writes of its connection. A timeout of 0 would wait forever.
-		b.wait = redis.NewIntCmd(ctx, "wait", t.cfg.Replicas.N, max(t.cfg.Replicas.Timeout.Milliseconds(), 1))
-		exec(ctx, t.clientForWait(s, b).Pipeline(), append(b.cmds, b.wait))
+		return
 	}
+	b.route.pipeline(ctx, t.clientFor(s, b), func(pipe redis.Pipeliner) {
+		switch {
+		case b.asksRole:
+			b.role = readWithRole(ctx, pipe, b.cmds...)
+		case b.class == readOnly:
+			execReads(ctx, pipe, b.cmds)
+		case b.class == plain:
+			exec(ctx, pipe, b.cmds)
+		default:
+			// WAIT covers all earlier writes of its connection. A timeout of 0 would wait forever.
+			b.wait = redis.NewIntCmd(ctx, "wait", t.cfg.Replicas.N, max(t.cfg.Replicas.Timeout.Milliseconds(), 1))
+			exec(ctx, pipe, append(b.cmds, b.wait))
+		}
+	})
 }
 
-// clientForWait returns the client for a batch that ends with WAIT. A cluster client would send WAIT, which has no key, to
-// any node.
-func (t *Transport) clientForWait(s *server, b *batch) redis.UniversalClient {
-	if t.cluster == nil {
+// pipeline calls send with a pipeline of rdb that takes this route.
+func (r route) pipeline(ctx context.Context, rdb redis.UniversalClient, send func(redis.Pipeliner)) {
+	if !r.borrows {
+		send(rdb.Pipeline())
+		return
+	}
+	// Without keys, Watch sends nothing and can't fail. It only ties the pipeline to the main pool.
+	_ = rdb.Watch(ctx, func(tx *redis.Tx) error {
+		send(tx.Pipeline())
+		return nil
+	})
+}
+
+// clientFor returns the client for the pipeline of a batch. A cluster client would send WAIT, which has no key, to any node,
+// and can't borrow a connection. The senders of those batches follow redirections themselves.
+func (t *Transport) clientFor(s *server, b *batch) redis.UniversalClient {
+	if t.cluster == nil || b.class != replicated && !b.route.borrows {
 		return t.rdb
 	}
 	if b.key != "" && b.sentAt.Sub(b.queuedAt) > silentTime { // another node may have taken over while b waited
@@ -52,11 +67,9 @@ func (t *Transport) clientForWait(s *server, b *batch) redis.UniversalClient {
 	return s.node
 }
 
-// writeAlone sends one command to a server, outside the batches. If the application keeps the main pool busy, as with
-// BLPOP, it uses a pipeline, for which go-redis has separate connections.
+// writeAlone sends one command to a server, outside the batches. It uses a pipeline if that gets a connection sooner.
 func (t *Transport) writeAlone(ctx context.Context, s *server, cmd redis.Cmder) error {
-	t.skipCommandInfo(cmd)
-	if !isPoolBusy(s.node) {
+	if !prefersPipeline(s.node) {
 		return t.rdb.Process(ctx, cmd)
 	}
 	exec(ctx, t.rdb.Pipeline(), []redis.Cmder{cmd})

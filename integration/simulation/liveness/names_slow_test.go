@@ -151,9 +151,19 @@ func TestVaryingRoundTripIsNotShed(t *testing.T) {
 	requireServedFrom(t, s, 0)
 }
 
+// The slow commands make the client shed calls. Afterwards it can't tell its link from the queue of a fleet.
+func TestSlowLinkIsServedWithinTenSecondsWithTheRateZero(t *testing.T) {
+	t.Parallel()
+	const slowAt = 3 * time.Second
+	s := troubled(t, 150, usualLimit,
+		trouble{slowCommands, time.Second, 2 * time.Second, 150 * ms, 250 * ms}, trouble{slowLink, slowAt, time.Minute, 70 * ms, 70 * ms})
+	s.shedAbove = 0
+	requireServedFrom(t, s, slowAt+10*time.Second)
+}
+
 func TestNewCallsAreServedSoonAfterConnectionsAreDropped(t *testing.T) {
 	for _, rate := range []float64{5, 300, 1500} {
-		for _, c := range []struct{ readTimeout, handshake time.Duration }{{0, 0}, {5 * time.Second, 0}, {0, rsaHandshake}} {
+		for _, c := range []struct{ readTimeout, handshake time.Duration }{{0, 0}, {5 * time.Second, 0}, {0, rsaHandshake}, {5 * time.Second, rsaHandshake}} {
 			t.Run(fmt.Sprint(rate, "/", c), func(t *testing.T) {
 				t.Parallel()
 				const droppedAt = 3 * time.Second

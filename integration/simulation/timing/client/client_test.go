@@ -8,12 +8,14 @@ import (
 	"runtime/pprof"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
+	"gotest.tools/v3/assert"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
@@ -134,6 +136,20 @@ func TestReplicaGrantsNothing(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The first call finds the replica while the scripts of later calls are in flight.
+func TestWritableReplicaGrantsNothingToConcurrentFirstCalls(t *testing.T) {
+	t.Parallel()
+	bubble.Play(t, func(s *bubble.Scene) {
+		c := s.Client(s.Dial(0, bubble.RoundTrip, toReplica(2)))
+		var calls sync.WaitGroup
+		for i := range 50 {
+			calls.Go(func() { assert.ErrorContains(s, bubble.ErrOf(c.Lock(fmt.Sprint(i)).TryLock(s.Ctx)), "replica") })
+			time.Sleep(bubble.RoundTrip / 4)
+		}
+		calls.Wait()
+	})
 }
 
 // A writable replica would grant a lock that is held on its primary. If INFO doesn't tell the role, HELLO does.
