@@ -5,6 +5,7 @@ version: "2"
 
 run:
   timeout: 30m # it shares the CPU with the tests
+  build-tags: [verify]
 
 linters:
   default: none

@@ -124,7 +124,7 @@ GOWORK=off GOBIN="$tools" go install -buildvcs=false -race=false -modfile=tools.
 
 check "gofumpt" formatted
 check "go build" go build work
-check "go vet" go vet work
+check "go vet" go vet -tags verify work
 check "go vet of the root alone" env GOWORK=off go vet ./... # with the versions of its own go.mod
 check "go-redis stays below the primitives" without_go_redis
 check "lua" scripts_ok

@@ -9,7 +9,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 tests='_test\.go$|^internal/testkit/(clienttest|locktest|permittest|scripttest)/|^integration/internal/scenario/'
 # All tests of the first group run in a bubble. The subject of the second is real time.
 exempt='^(integration/simulation|internal/lock|internal/wait|test/compat/testdata/fleet)/'
-exempt+='|^(integration/(chaos|outages|containers)|test/bench)/'
+exempt+='|^(integration/(chaos|outages|incidents|containers)|test/bench)/'
 timed='time\.(Sleep|Since|Until)\(|time\.Now\(\)\.Sub\(|^[[:space:]]*<-time\.After\(|; <-time\.After\(|(require|assert)\.(Never|WithinDuration|WithinRange|Eventually)\('
 
 found=$(git ls-files --cached --others --exclude-standard --error-unmatch -- "${@:-.}" |

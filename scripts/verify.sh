@@ -10,7 +10,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 parts=(lint test failovers topologies integration redisson compat install newest examples
-  histories race liveness load faults outages containers chaos soak bench)
+  histories race liveness load faults outages incidents containers chaos soak bench)
 
 part_lint() { step "lint" scripts/lint.sh; }
 
@@ -67,6 +67,11 @@ part_faults() { step "faults" scripts/faults.sh; }
 part_outages() {
   step "set-up" scripts/programs.sh servers
   step "outages" env CI= HOLDFAST_REDIS_SERVER="$redis8" scripts/outages.sh
+}
+
+part_incidents() {
+  step "set-up" scripts/programs.sh servers
+  step "incidents" env CI= HOLDFAST_REDIS_SERVER="$redis8" scripts/incidents.sh
 }
 
 part_containers() { step "containers" scripts/containers.sh; }

@@ -78,9 +78,5 @@ func (p *Partition) rules(verb string) (lines []string) {
 
 // LoseReplies drops all packets from the server on a port of 127.0.0.1, until mend is called.
 func LoseReplies(port int) (mend func() error, err error) {
-	if err := prepareRouting(); err != nil {
-		return nil, err
-	}
-	rule := fmt.Sprintf("pref 10 from 127.0.0.1 ipproto tcp sport %d blackhole", port)
-	return func() error { return run("", "rule del "+rule) }, run("", "rule add "+rule)
+	return addRules([]string{fmt.Sprintf("pref 10 from 127.0.0.1 ipproto tcp sport %d blackhole", port)})
 }

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/redis/go-redis/v9"
 )
 
 func TestKilledTestBinaryLeavesNoServer(t *testing.T) {
@@ -27,7 +29,7 @@ func TestKilledTestBinaryLeavesNoServer(t *testing.T) {
 	addr, dir, ok := strings.Cut(strings.TrimSpace(line), " ")
 	require.True(t, ok, line)
 	defer func() { require.NoError(t, os.RemoveAll(dir)) }()
-	_, err = probe(addr, "")
+	_, err = probe(&redis.Options{Addr: addr})
 	require.NoError(t, err)
 
 	require.NoError(t, cmd.Process.Kill())

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"path/filepath"
 	"testing"
+
+	"github.com/redis/go-redis/v9"
 )
 
 // StartProgram starts a program that speaks the Redis protocol but doesn't take Redis' arguments, such as a proxy.
@@ -46,7 +48,7 @@ func awaitReply(p *process, addr string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
 	return Retry(ctx, func() error {
-		_, err := probe(addr, "")
+		_, err := probe(&redis.Options{Addr: addr})
 		if !p.running() {
 			cancel()
 			return errors.Join(errExited, err)

@@ -2,12 +2,15 @@ package redistest
 
 import (
 	"bufio"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 const (
@@ -15,13 +18,13 @@ const (
 	probeTimeout = time.Second
 )
 
-// awaitReady blocks until process p responds at addr. A reply from another server on that port does not count; p is
+// awaitReady blocks until process p responds at the address of o. A reply from another server on that port does not count; p is
 // then about to exit.
-func awaitReady(p *process, addr, password string, deadline time.Time) error {
+func awaitReady(p *process, o *redis.Options, deadline time.Time) error {
 	tick := time.NewTicker(probeEvery)
 	defer tick.Stop()
 	for {
-		pid, err := probe(addr, password)
+		pid, err := probe(o)
 		switch {
 		case err == nil && pid == p.pid():
 			return nil
@@ -41,10 +44,10 @@ func awaitReady(p *process, addr, password string, deadline time.Time) error {
 	}
 }
 
-// probe pings the server at addr and returns its process ID. It uses a raw connection, because a go-redis pool that
+// probe pings a server and returns its process ID. It uses a raw connection, because a go-redis pool that
 // fails to connect keeps a dialing goroutine for up to a second after Close.
-func probe(addr, password string) (pid int, err error) {
-	conn, err := net.DialTimeout("tcp4", addr, probeTimeout)
+func probe(o *redis.Options) (pid int, err error) {
+	conn, err := net.DialTimeout("tcp4", o.Addr, probeTimeout)
 	if err != nil {
 		return 0, err
 	}
@@ -53,9 +56,12 @@ func probe(addr, password string) (pid int, err error) {
 		return 0, err
 	}
 
+	if o.TLSConfig != nil {
+		conn = tls.Client(conn, o.TLSConfig)
+	}
 	in := bufio.NewReader(conn)
-	if password != "" {
-		if err := expectReply(conn, in, "+OK", "AUTH", password); err != nil {
+	if o.Password != "" {
+		if err := expectReply(conn, in, "+OK", "AUTH", o.Password); err != nil {
 			return 0, err
 		}
 	}

@@ -62,7 +62,11 @@ func sentinelArgs(dir string, w Watch) ([]string, error) {
 	if err := os.WriteFile(conf, []byte(strings.Join(lines, "\n")+"\n"), 0o600); err != nil {
 		return nil, err
 	}
-	return []string{conf, "--sentinel"}, nil
+	args := []string{conf, "--sentinel"}
+	if w.Master.tls != nil {
+		args = append(args, TLSArgs(argValue(w.Master.args, "--tls-cert-file"))...)
+	}
+	return args, nil
 }
 
 // MasterName is the name under which the sentinel knows the master.

@@ -1,6 +1,7 @@
 package redistest
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/url"
@@ -27,6 +28,7 @@ type Server struct {
 	dir      string
 	args     []string
 	password string
+	tls      *tls.Config // nil unless it accepts only TLS; see TLSArgs
 	reservation
 
 	life sync.Mutex // one Kill or Restart at a time
@@ -139,6 +141,9 @@ func start(bin, dir string, args []string) (*Server, error) {
 	}
 	var err error
 	s := &Server{bin: bin, dir: dir, args: args, password: argValue(args, "--requirepass")}
+	if s.tls, err = tlsConfigFor(args); err != nil {
+		return nil, err
+	}
 	for range portAttempts {
 		if s.reservation, err = reserveAny(); err != nil {
 			return nil, err
@@ -157,12 +162,16 @@ func start(bin, dir string, args []string) (*Server, error) {
 // launch starts the process on s.port and waits until it responds.
 func (s *Server) launch(deadline time.Time) error {
 	argv := append([]string{}, s.args...)
-	argv = append(argv, "--port", strconv.Itoa(s.port), "--bind", "127.0.0.1", "--dir", s.dir)
+	portFlag := "--port"
+	if s.tls != nil {
+		argv, portFlag = append(argv, "--port", "0"), "--tls-port"
+	}
+	argv = append(argv, portFlag, strconv.Itoa(s.port), "--bind", "127.0.0.1", "--dir", s.dir)
 	p, err := startProcess(s.bin, argv, s.logPath())
 	if err != nil {
 		return err
 	}
-	if err := awaitReady(p, s.Addr(), s.password, deadline); err != nil {
+	if err := awaitReady(p, s.Options(), deadline); err != nil {
 		p.kill()
 		return err
 	}
@@ -192,7 +201,7 @@ func (s *Server) URL() string {
 
 // Options returns the go-redis defaults with the server's address and password. The caller may modify the result.
 func (s *Server) Options() *redis.Options {
-	return &redis.Options{Addr: s.Addr(), Password: s.password, ContextTimeoutEnabled: true}
+	return &redis.Options{Addr: s.Addr(), Password: s.password, TLSConfig: s.tls, ContextTimeoutEnabled: true}
 }
 
 // Client returns a new client that is closed when the test ends. Its read timeout is Hang, unless a mod changes that

@@ -1,0 +1,99 @@
+//go:build verify
+
+package incidents
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/internal/topology"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+)
+
+// The handshakes of a fleet must not keep Redis busy after a stall. The control runs on its own server, and afterwards.
+func TestFleetWithTLSRecoversFromAStall(t *testing.T) {
+	const clients, stallsAt, length = 100, 3 * time.Second, 16 * time.Second
+	for _, kind := range []topology.Kind{topology.Single, topology.Cluster} {
+		for _, stall := range []time.Duration{200 * time.Millisecond, 2 * time.Second} {
+			seen := make(map[setup]summary)
+			for _, s := range []setup{opened, control} {
+				t.Run(fmt.Sprint(kind, "/", stall, "/", s), func(t *testing.T) {
+					d := deploy(t, kind, withTLS, redistest.Hang)
+					seen[s] = watch(t, d.connect(t, s, clients), 200*time.Millisecond, length, func() {
+						time.Sleep(stallsAt)
+						require.NoError(t, d.primary.Pause())
+						time.Sleep(stall)
+						require.NoError(t, d.primary.Resume())
+					})[s]
+					t.Log(seen[s])
+				})
+			}
+			assert.Empty(t, seen[opened].lost, "%s, %v", kind, stall)
+			assert.LessOrEqual(t, seen[opened].gap, min(seen[control].gap, stall+slowestControl)+muchLater, "%s, %v", kind, stall)
+		}
+	}
+}
+
+// A handshake outlasts the attempt that began it, and its connection arrives while the client pauses before the next one.
+func TestSlowHandshakesFailNoCall(t *testing.T) {
+	const clients = 12 // the pause is random
+	d := deploy(t, topology.Single, withTLS, 0)
+	url := "rediss://" + slowToAccept(t, d.primary.Addr(), 2*time.Second) + "?tls_ca_file=" + d.caFile
+	calls := []func(*holdfast.Client, string) error{
+		func(c *holdfast.Client, _ string) error { return c.Ping(t.Context()) },
+		func(c *holdfast.Client, name string) error {
+			return c.Lock(name).Do(t.Context(), func(context.Context) error { return nil }, holdfast.Wait(0))
+		},
+		func(c *holdfast.Client, name string) error {
+			_, err := c.Lock(name).IsLocked(t.Context())
+			return err
+		},
+	}
+	var all sync.WaitGroup
+	for i := range clients * len(calls) {
+		c, err := holdfast.Open(url)
+		require.NoError(t, err)
+		all.Go(func() {
+			assert.NoError(t, calls[i%len(calls)](c, fmt.Sprint("n", i)))
+			assert.NoError(t, c.Close())
+		})
+	}
+	all.Wait()
+}
+
+// slowToAccept returns the address of a relay that passes each connection on after a delay.
+func slowToAccept(t *testing.T, addr string, delay time.Duration) string {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	var relays sync.WaitGroup
+	t.Cleanup(func() {
+		assert.NoError(t, listener.Close())
+		relays.Wait()
+	})
+	// A copy ends with an error when the other one closes its connection.
+	forward := func(to, from net.Conn) {
+		_, _ = io.Copy(to, from)
+		_ = to.Close()
+	}
+	relays.Go(func() {
+		for front, err := listener.Accept(); err == nil; front, err = listener.Accept() {
+			relays.Go(func() {
+				time.Sleep(delay)
+				if back, err := net.Dial("tcp", addr); assert.NoError(t, err) {
+					relays.Go(func() { forward(back, front) })
+					forward(front, back)
+				}
+			})
+		}
+	})
+	return listener.Addr().String()
+}
