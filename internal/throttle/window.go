@@ -53,7 +53,7 @@ const (
 // in a long overload the fleet's latency still creeps up. Never accepting a far distance would prevent that, but a client
 // whose link has become slow would stay throttled.
 type window struct {
-	isOfFleet bool // its gate has the rate 0, which only a fleet needs
+	hasRateZero bool // its gate has the rate 0, which only a fleet needs
 
 	mode  windowMode
 	limit int
@@ -93,7 +93,7 @@ type round struct {
 	late    int
 }
 
-func newWindow(isOfFleet bool) window { return window{isOfFleet: isOfFleet, limit: MaxInFlight} }
+func newWindow(hasRateZero bool) window { return window{hasRateZero: hasRateZero, limit: MaxInFlight} }
 
 // base returns the latency that less load wouldn't shorten.
 func (w *window) base() time.Duration { return max(w.idle, w.distance) }
@@ -129,7 +129,7 @@ func (w *window) timeNeeded() time.Duration {
 
 // reopen ends the pacing.
 func (w *window) reopen() {
-	*w = window{isOfFleet: w.isOfFleet, limit: MaxInFlight, idle: w.base(), pace: w.pace}
+	*w = window{hasRateZero: w.hasRateZero, limit: MaxInFlight, idle: w.base(), pace: w.pace}
 }
 
 // observe records a sample. Each reply can raise the limit, but only the end of a round lowers it.
@@ -220,7 +220,7 @@ func (w *window) endRound(now time.Time) {
 		w.queuedAt, w.queuedPace = now, w.pace
 		w.pace -= w.pace / 8 // only a busy server shows that it has become slower
 	}
-	w.weighFarDistance(now, usual, budget, isSlow)
+	w.recordDoubt(now, usual, budget, isSlow)
 	mayBeDistance := !w.isFar(usual.latency, budget) || now.Sub(w.doubtedAt) > farTime
 	isDoubtful := isFailing || w.mode == paced && usual.latency > budget/2
 	switch {
@@ -254,11 +254,13 @@ func (w *window) learnFrom(usual sample) {
 }
 
 // isFar reports whether a latency needs farTime of evidence to count as distance.
-func (w *window) isFar(latency, budget time.Duration) bool { return w.isOfFleet && latency > budget/5 }
+func (w *window) isFar(latency, budget time.Duration) bool {
+	return w.hasRateZero && latency > budget/5
+}
 
-// weighFarDistance records what a round says against a far distance. If replies have become slower still without much
+// recordDoubt records what a round says against a far distance. If replies have become slower still without much
 // load from this client, the distance was the queue of others.
-func (w *window) weighFarDistance(now time.Time, usual sample, budget time.Duration, isSlow bool) {
+func (w *window) recordDoubt(now time.Time, usual sample, budget time.Duration, isSlow bool) {
 	if isSlow && usual.inFlight <= fewInFlight && w.isFar(w.distance, budget) {
 		w.distance, w.doubtedAt = 0, now
 	}

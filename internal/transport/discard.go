@@ -62,8 +62,8 @@ func idleConns(rdb redis.UniversalClient) (n uint32) {
 	return n
 }
 
-// dials returns how often go-redis has tried to open a connection to the server, or 0 if the node is unknown.
-func (s *server) dials() (n uint32) {
+// poolMisses returns how often go-redis has tried to open a connection to the server, or 0 if the node is unknown.
+func (s *server) poolMisses() (n uint32) {
 	if s.node == nil {
 		return 0
 	}

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 )
 
@@ -14,6 +15,8 @@ const (
 	maxHandshakeBackoff = 3 * time.Second
 	// maxGrowthDelay is the longest that a further connection is put off while replies are slow, but arrive.
 	maxGrowthDelay = 10 * time.Second
+	// deadConnTime is how long a batch without a reply puts off a further connection.
+	deadConnTime = connectTimeout + 100*time.Millisecond
 	// promptSlack is by how much a prompt reply may exceed twice the fastest.
 	promptSlack = 10 * time.Millisecond
 )
@@ -22,8 +25,10 @@ const (
 type handshakes struct {
 	backoffUntil time.Time
 	slowAddAt    time.Time     // when a connection may be added although replies are slow; zero until one is wanted
+	earlyAt      time.Time     // when one was last added before slowAddAt
 	fastest      time.Duration // of the recent replies
 	repliedAt    time.Time
+	hasSpare     atomic.Bool // openSpare has run
 }
 
 // replied records a round trip. The fastest one grows by a millisecond per second, because the next primary may be further away.
@@ -39,6 +44,23 @@ func (h *handshakes) ended(now time.Time, took time.Duration, hasFailed bool) {
 	}
 }
 
+// openSpare opens a connection of the main pool in the background, once, if a new client with TLS has none. It is first used
+// later in a stall than the other connection, so it more often outlasts the stall and saves a handshake. Without it, 300
+// clients didn't recover from a stall of 2 s.
+func (s *server) openSpare() {
+	if !s.conns.hasTLS || !s.conns.handshakes.hasSpare.CompareAndSwap(false, true) {
+		return
+	}
+	if free, _ := s.conns.look(s.node); free[mainPool].open > 0 {
+		return
+	}
+	s.cfg.Tasks.Go(func() {
+		ctx, cancel := s.cfg.attemptContext(s.cfg.Tasks.Context(), 0)
+		defer cancel()
+		_ = s.client.Process(ctx, newCommand(ctx, "hello")) // only the connection matters, and it is optional
+	})
+}
+
 // scheduleHandshakeLocked decides and returns when a connection may be opened for b, which can also wait for one that is in
 // use. That may be in the past.
 func (s *server) scheduleHandshakeLocked(now time.Time, b *batch) time.Time {
@@ -49,6 +71,12 @@ func (s *server) scheduleHandshakeLocked(now time.Time, b *batch) time.Time {
 	} else if h.slowAddAt.IsZero() {
 		h.slowAddAt = now.Add(rand.N(maxGrowthDelay))
 	}
-	// A shorter read timeout would have replaced the silent connection by then.
-	return earlier(h.slowAddAt, now.Add(connectTimeout-s.conns.silence(now)))
+	// The connection in use may be dead, so another is allowed sooner if a batch has outlasted the advised read timeout. In a
+	// storm every batch does, so that happens only once in maxGrowthDelay.
+	unanswered := min(s.conns.silence(now), now.Sub(c.sentAt))
+	early := later(now.Add(deadConnTime-unanswered), h.earlyAt.Add(maxGrowthDelay))
+	if now.Before(h.slowAddAt) && !now.Before(early) {
+		h.earlyAt = now
+	}
+	return earlier(h.slowAddAt, early)
 }

@@ -44,7 +44,7 @@ func (t *Transport) ReadWith(ctx context.Context, read func() error) error {
 
 // avoidDeadConns calls read, which sends read-only commands to the server of key. If that takes the read timeout, it
 // calls read again. First it closes the idle connections, because go-redis would retry on one after the other. But it keeps
-// them if a connection was opened meanwhile: either that is what timed out, or read now gets a new connection.
+// them if go-redis has tried to connect meanwhile, because that may be what timed out.
 func (t *Transport) avoidDeadConns(ctx context.Context, key string, read func(context.Context) error) error {
 	if t.cfg.ReadTimeout <= 0 {
 		return read(ctx)
@@ -65,12 +65,12 @@ func (t *Transport) avoidDeadConns(ctx context.Context, key string, read func(co
 		return timedOut, err
 	}
 	s := t.serverOf(key)
-	sentAt, dials := time.Now(), s.dials()
+	sentAt, misses := time.Now(), s.poolMisses()
 	timedOut, err := attempt()
 	if !timedOut || ctx.Err() != nil {
 		return err
 	}
-	if s.node != nil && s.dials() == dials {
+	if s.node != nil && s.poolMisses() == misses {
 		t.discardIdleConns(key, sentAt)
 	}
 	_, err = attempt()

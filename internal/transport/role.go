@@ -93,6 +93,7 @@ func (t *Transport) refuseReplica(ctx context.Context) error {
 		if t.knownRole() == roleReplica {
 			return nil, errReplica
 		}
+		t.defaultServer.openSpare()
 		return nil, nil
 	})
 	return err

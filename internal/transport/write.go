@@ -42,15 +42,18 @@ func (t *Transport) write(ctx context.Context, s *server, b *batch) {
 
 // pipeline calls send with a pipeline of rdb that takes this route.
 func (r route) pipeline(ctx context.Context, rdb redis.UniversalClient, send func(redis.Pipeliner)) {
-	if !r.borrows {
-		send(rdb.Pipeline())
-		return
+	isSent := false
+	if r.borrows {
+		// Without keys, Watch sends nothing, and only ties the pipeline to the main pool. A wrapper may refuse it.
+		_ = rdb.Watch(ctx, func(tx *redis.Tx) error {
+			isSent = true
+			send(tx.Pipeline())
+			return nil
+		})
 	}
-	// Without keys, Watch sends nothing and can't fail. It only ties the pipeline to the main pool.
-	_ = rdb.Watch(ctx, func(tx *redis.Tx) error {
-		send(tx.Pipeline())
-		return nil
-	})
+	if !isSent {
+		send(rdb.Pipeline())
+	}
 }
 
 // clientFor returns the client for the pipeline of a batch. A cluster client would send WAIT, which has no key, to any node,

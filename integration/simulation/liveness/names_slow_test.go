@@ -158,7 +158,7 @@ func TestSlowLinkIsServedWithinTenSecondsWithTheRateZero(t *testing.T) {
 	s := troubled(t, 150, usualLimit,
 		trouble{slowCommands, time.Second, 2 * time.Second, 150 * ms, 250 * ms}, trouble{slowLink, slowAt, time.Minute, 70 * ms, 70 * ms})
 	s.shedAbove = 0
-	requireServedFrom(t, s, slowAt+10*time.Second)
+	requireServedFrom(t, s, slowAt+slowLinkTime)
 }
 
 func TestNewCallsAreServedSoonAfterConnectionsAreDropped(t *testing.T) {
@@ -184,11 +184,18 @@ func TestHandshakesOfAFleetDoNotProlongAStall(t *testing.T) {
 	for _, c := range []struct {
 		clients         int
 		stall, recovery time.Duration
-	}{{100, 200 * ms, 0}, {100, 2 * time.Second, 3 * time.Second}, {300, 2 * time.Second, 10 * time.Second}} {
-		t.Run(fmt.Sprint(c.clients, "/", c.stall), func(t *testing.T) {
+		readTimeout     time.Duration
+	}{
+		{100, 200 * ms, 0, 0},
+		{100, 2 * time.Second, 3 * time.Second, 0},
+		{100, 2 * time.Second, 3 * time.Second, 5 * time.Second},
+		{300, 2 * time.Second, 10 * time.Second, 0},
+		{300, 2 * time.Second, 10 * time.Second, 5 * time.Second},
+	} {
+		t.Run(fmt.Sprint(c.clients, "/", c.stall, "/", c.readTimeout), func(t *testing.T) {
 			t.Parallel()
 			s := troubled(t, float64(5*c.clients), limit{deadline: time.Second}, trouble{kind: stalled, at: stalledAt, length: c.stall})
-			s.clients, s.handshake = c.clients, rsaHandshake
+			s.clients, s.handshake, s.readTimeout = c.clients, rsaHandshake, c.readTimeout
 			requireServedFrom(t, s, stalledAt+c.stall+c.recovery)
 		})
 	}

@@ -24,17 +24,26 @@ const (
 	recoveryTime = time.Second
 	// settlingTime is how long clients may take to notice an overload, and the server to work off its queue.
 	settlingTime = 2 * time.Second
+	// slowLinkTime is recoveryTime for a client with the rate 0 whose round trip has grown to a fifth of the deadline.
+	slowLinkTime = 10 * time.Second
 )
 
-// isServed reports whether a request has succeeded in time. Do returns only after the release, so the release counts.
-func (v *visit) isServed() bool {
-	return v.err == nil && (v.deadline == 0 || v.released-v.arrived <= v.deadline)
+// isServed reports whether a request has succeeded in time. Do returns only after the release, so the release counts where
+// docs/load.md promises that: in an overload of a nearby server.
+func (h *streamHistory) isServed(v *visit) bool {
+	countsRelease := h.load > 1 && max(h.roundTrip, h.newRoundTrip) <= usualDeadline/20
+	return v.err == nil && (!countsRelease || v.deadline == 0 || v.released-v.arrived <= v.deadline)
+}
+
+// settlesLate reports whether the link becomes so slow that a client with the rate 0 needs slowLinkTime to accept it.
+func (h *streamHistory) settlesLate() bool {
+	return h.shedAbove == 0 && h.newRoundTrip >= usualDeadline/5
 }
 
 // served returns the times that the served requests took which arrived between from and to.
 func (h *streamHistory) served(from, to time.Duration) (times []time.Duration) {
 	for _, v := range h.visits {
-		if v.arrived >= from && v.arrived < to && v.isServed() {
+		if v.arrived >= from && v.arrived < to && h.isServed(v) {
 			times = append(times, v.released-v.arrived)
 		}
 	}
@@ -113,6 +122,7 @@ func (h *streamHistory) checkVisit(v *visit) error {
 func (h *streamHistory) mustServe(v *visit) bool {
 	isDisturbed := h.stall > 0 && v.arrived > h.eventAt()-usualDeadline && v.arrived < h.eventAt()+h.stall+recoveryTime
 	isOverloaded := h.load > 1 && v.arrived < h.loadEnd()+recoveryTime
+	isDisturbed = isDisturbed || h.load > 1 && h.settlesLate() && v.arrived < h.eventAt()+slowLinkTime
 	return !isDisturbed && !isOverloaded && (v.deadline == 0 || v.deadline >= usualDeadline)
 }
 
@@ -128,7 +138,7 @@ func (h *streamHistory) check() error {
 			return fmt.Errorf("the server had room for the request at %v: %w", v.arrived, v.err)
 		}
 	}
-	if h.load > 1 {
+	if h.load > 1 && !h.settlesLate() { // such a stream ends within slowLinkTime
 		return h.checkOverload()
 	}
 	return nil

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 	"github.com/holdfast-go/holdfast/integration/simulation/server"
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
 const (
@@ -97,6 +98,9 @@ func drawStream(seed uint64, k kind) stream {
 		s.stall, s.length = pick(d, 100*ms, 300*ms, time.Second), 7*time.Second
 	case 1:
 		s.newRoundTrip, s.length = pick(d, ms, 10*ms, 40*ms), 7*time.Second
+	}
+	if s.clients == 1 && s.newRoundTrip > 0 { // it needn't pay the price of the rate 0; see settlesLate
+		s.shedAbove = throttle.DefaultRate
 	}
 	if s.load > 1 && s.load < 2 { // the server's queue grows for seconds before callers fail
 		s.length = 3 * cleanupDelay
