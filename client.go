@@ -96,7 +96,8 @@ type Client struct {
 //
 // rdb can also be a wrapper that embeds one of these clients, or that returns the client from a method with the
 // signature Unwrap() redis.UniversalClient. Commands go through the wrapper, except for commands to a particular node
-// of a cluster. Any other wrapper must wrap a single-server client or a failover client.
+// of a cluster, which also miss the cluster client's own hooks. Some pipelines go through its method Watch, without
+// keys. Any other wrapper must wrap a single-server client or a failover client.
 //
 // Configure rdb as follows:
 //
@@ -105,9 +106,9 @@ type Client struct {
 //     sends the command itself. If there is no reply within 50 ms, that connection is closed and the Client retries
 //     in the background. That doesn't apply to a cluster, a failover client or a client with TLSConfig. If your
 //     own Dialer does the TLS handshake, set TLSConfig too, so that the Client knows that connections are expensive.
-//   - Set DialerRetries to 1 and DialTimeout to 3 s. On a cluster, go-redis may spend all dials on a dead node before
-//     it looks for the next primary. With TLS, but not on a cluster, set DialTimeout to 15 s instead: after a stall,
-//     Redis may need that long for the handshakes of a fleet.
+//   - Set DialerRetries to 1. Set DialTimeout to 15 s with TLS on a single server or under Sentinel, and otherwise to
+//     3 s. After a stall, Redis may need 15 s for the handshakes of a fleet. But on a cluster, go-redis may spend all
+//     its dials on a dead node before it looks for the next primary.
 //   - Make each hook wait for the next hook and return its result. A command that a hook abandons may still run.
 //   - Don't retry in a hook. Every call but a quota's Allow would still take effect once. But the Client can't see why
 //     the earlier attempt failed, so errors are less exact: Unlock may overlook a loss, or report one after a failover.

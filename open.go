@@ -79,8 +79,8 @@ func Open(url string, opts ...Option) (*Client, error) {
 // Dial returns a go-redis client for a URL of the form that [Open] accepts. It doesn't contact Redis. Use it if you
 // also need Redis for your own commands: pass the result to [New], and close it after the holdfast client.
 //
-// Unlike in Open, dial_timeout and read_timeout have the defaults of go-redis, 5 s each, but a TLS handshake has
-// 15 s where it has that in Open. Maintenance notifications have the default of go-redis too. On a cluster, read_only,
+// Unlike in Open, dial_timeout and read_timeout have the defaults of go-redis, 5 s each, but a TLS handshake may
+// take 15 s, except on a cluster. Maintenance notifications have the default of go-redis too. On a cluster, read_only,
 // route_by_latency and route_randomly send your read-only commands to replicas. The commands of holdfast still go to
 // primaries.
 //

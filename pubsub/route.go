@@ -2,7 +2,10 @@ package pubsub
 
 import (
 	"context"
+	"errors"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/transport"
 )
@@ -73,9 +76,12 @@ func (h *Hub) assignLinks(ctx context.Context, topics []*topic) (left []*topic, 
 	for i, t := range topics {
 		addr, node := "", h.rdb // the only shard, if it isn't a cluster
 		if sharded && h.cluster != nil {
-			master, err := h.cluster.MasterForKey(ctx, t.channel)
-			if err != nil {
-				return topics[i:], err
+			master, lookupErr := h.cluster.MasterForKey(ctx, t.channel)
+			if errors.Is(lookupErr, redis.ErrClusterTopologyUnhealthy) { // it concerns only this channel's node
+				left, err = append(left, t), lookupErr
+				continue
+			} else if lookupErr != nil {
+				return append(left, topics[i:]...), lookupErr
 			}
 			addr, node = master.Options().Addr, master
 		}
@@ -88,5 +94,5 @@ func (h *Hub) assignLinks(ctx context.Context, topics []*topic) (left []*topic, 
 		l.addLocked(t)
 		h.mu.Unlock()
 	}
-	return nil, nil
+	return left, err
 }

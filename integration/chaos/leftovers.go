@@ -135,9 +135,9 @@ func leftAt(ctx context.Context, n *topology.Node, x excuse) (left []string, err
 func keysLeft(ctx context.Context, rdb *redis.Client, x excuse) (left []string, err error) {
 	keys := rdb.Scan(ctx, 0, "*", 1000).Iterator()
 	var names []string
-	for keys.Next(ctx) {
-		if !persistentKeys.MatchString(keys.Val()) {
-			names = append(names, keys.Val())
+	for key := range keys.Vals(ctx) {
+		if !persistentKeys.MatchString(key) {
+			names = append(names, key)
 		}
 	}
 	if err := keys.Err(); err != nil {

@@ -44,6 +44,7 @@ func TestNewClientWaitsOnlyOnceForAHungNode(t *testing.T) {
 		rdb := d.goRedis(t)
 		return func(name string) error { return rdb.Exists(t.Context(), name).Err() }
 	})
+	require.Greater(t, plain, time.Second, "a client has met the hung node")
 	for what, call := range map[string]func(holdfast.Locker) error{
 		"Do": func(l holdfast.Locker) error { return l.Do(t.Context(), func(context.Context) error { return nil }) },
 		"IsLocked": func(l holdfast.Locker) error {

@@ -25,6 +25,9 @@ func TestACLCluster(t *testing.T) {
 			t.Parallel()
 			r := rows["Lock"]
 			r.commands = append(without(r.commands, "-"), without(besides.commands, lacks)...)
+			if lacks == "cluster|slots" { // go-redis needs one of the two
+				r.commands = without(r.commands, "cluster|shards")
+			}
 			name := strings.ReplaceAll(lacks, "|", "-")
 			p := &pair{t: t, prefix: name + ":"}
 			for _, node := range cluster.Nodes() {
@@ -34,13 +37,12 @@ func TestACLCluster(t *testing.T) {
 			opts := []holdfast.Option{holdfast.WithPrefix(p.prefix), holdfast.WithLease(lease), holdfast.WithPollFallback(50 * time.Millisecond), holdfast.WithObserver(p.observe), p.log.option()}
 			p.a, p.b = open(t, url, opts...), open(t, url, opts...)
 			err := p.lock(bounded(t), func(c *holdfast.Client) rlock.Locker { return c.Lock("n") })
-			switch lacks {
-			case "cluster|slots":
-				require.ErrorIs(t, err, holdfast.ErrDenied)
-				require.ErrorContains(t, err, "cluster")
-			default:
+			if lacks != "cluster|slots" {
 				require.NoError(t, err)
+				return
 			}
+			require.ErrorIs(t, err, holdfast.ErrDenied)
+			require.ErrorContains(t, err, "cluster")
 		})
 	}
 }

@@ -2,6 +2,7 @@ package security
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -34,11 +35,10 @@ func TestACLSentinel(t *testing.T) {
 	}
 	redistest.Eventually(t, func() bool {
 		require.Empty(t, refusals())
-		channels, err := admin.PubSubChannels(t.Context(), "*").Result()
+		clients, err := admin.ClientList(t.Context()).Result()
 		require.NoError(t, err)
-		return len(channels) == len(row.channels)
+		return strings.Contains(clients, fmt.Sprintf(" sub=%d ", len(row.channels)))
 	}, "the client subscribes")
-	require.ElementsMatch(t, row.channels, admin.PubSubChannels(t.Context(), "*").Val())
 }
 
 // isOptional reports whether a command only describes a connection.

@@ -73,9 +73,9 @@ func madeOf(key, name string) bool {
 
 func allKeys(t *testing.T, ctx context.Context, rdb *redis.Client) (keys []string) {
 	all := rdb.Scan(ctx, 0, "*", 1000).Iterator()
-	for all.Next(ctx) {
-		if all.Val() != "bystander" {
-			keys = append(keys, all.Val())
+	for key := range all.Vals(ctx) {
+		if key != "bystander" {
+			keys = append(keys, key)
 		}
 	}
 	require.NoError(t, all.Err())

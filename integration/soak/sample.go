@@ -73,8 +73,8 @@ func (r *result) sample(ctx context.Context, admin *redis.Client, out io.Writer)
 		info, err := admin.InfoMap(ctx, "clients").Result()
 		keys := 0
 		all := admin.Scan(ctx, 0, "*", 5000).Iterator()
-		for all.Next(ctx) {
-			if !isMarker(all.Val()) {
+		for key := range all.Vals(ctx) {
+			if !isMarker(key) {
 				keys++
 			}
 		}

@@ -165,8 +165,7 @@ func leftovers(ctx context.Context, admin *redis.Client, goroutines int) (left [
 // strays returns the keys that are not markers. Markers are left to expire, which takes at most 70 s.
 func strays(ctx context.Context, admin *redis.Client) (keys []string, err error) {
 	all := admin.Scan(ctx, 0, "*", 1000).Iterator()
-	for all.Next(ctx) {
-		key := all.Val()
+	for key := range all.Vals(ctx) {
 		if isMarker(key) {
 			switch ttl, err := admin.PTTL(ctx, key).Result(); {
 			case err != nil:

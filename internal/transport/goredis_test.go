@@ -492,12 +492,6 @@ func TestGoRedisWatchRequiresAKeyOnlyWithShards(t *testing.T) {
 	})
 }
 
-// unwrap.go recognizes a MultiDBClient by the name of its type.
-func TestGoRedisMultiDBClientIsAUniversalClientOfThatName(t *testing.T) {
-	t.Parallel()
-	require.Equal(t, "*redis.MultiDBClient", fmt.Sprintf("%T", redis.UniversalClient((*redis.MultiDBClient)(nil))))
-}
-
 // write.go sends commands as they are. A COMMAND before them would wait for a random node, which may be frozen.
 func TestGoRedisClusterSendsNoCOMMAND(t *testing.T) {
 	withFakeRedis(t, func(t *testing.T, f *fakeRedis) {
@@ -533,7 +527,7 @@ func TestGoRedisCanceledClusterPipelineSetsErrorButKeepsValue(t *testing.T) {
 	})
 }
 
-// slotmap.go asks for the slot map once for each command that waits for it.
+// slotmap.go can't get past a frozen node by starting further loads.
 func TestGoRedisConcurrentSlotMapLoadsShareOneQuery(t *testing.T) {
 	withFakeRedis(t, func(t *testing.T, f *fakeRedis) {
 		f.script("cluster", slices.Repeat([]string{noReply}, manyDraws)...)

@@ -3,10 +3,13 @@ package transport
 import (
 	"context"
 	"errors"
-	"sync"
+	"slices"
+	"strconv"
+	"sync/atomic"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -21,17 +24,39 @@ func (t *Transport) Primaries(ctx context.Context) (nodes []script.Node, err err
 	if t.cluster == nil {
 		return []script.Node{node{t, t.rdb}}, nil
 	}
-	var mu sync.Mutex
 	err = t.ReadWith(ctx, func() error {
-		nodes = nil
-		return t.cluster.ForEachMaster(ctx, func(_ context.Context, client *redis.Client) error {
-			mu.Lock()
-			defer mu.Unlock()
-			nodes = append(nodes, node{t, client})
+		var primaries atomic.Int32
+		if err := t.cluster.ForEachMaster(ctx, func(context.Context, *redis.Client) error {
+			primaries.Add(1)
 			return nil
-		})
+		}); err != nil {
+			return err
+		}
+		nodes, err = t.slotOwners(ctx, int(primaries.Load()))
+		return err
 	})
 	return nodes, err
+}
+
+// slotOwners returns the primaries that have a slot, of which there are at most the given number. go-redis also lists those
+// without one, such as a dead primary that was replaced. It sends nothing once the slot map is loaded.
+func (t *Transport) slotOwners(ctx context.Context, most int) (owners []script.Node, _ error) {
+	const slots = 16384
+	var isSeen [slots]bool
+	for i, seen := 0, 0; seen < slots && len(owners) < most; i++ {
+		key := strconv.Itoa(i)
+		if slot := keys.Slot(key); !isSeen[slot] {
+			isSeen[slot], seen = true, seen+1
+			client, err := t.cluster.MasterForKey(ctx, key)
+			if err != nil {
+				return nil, err
+			}
+			if owner := script.Node(node{t, client}); !slices.Contains(owners, owner) {
+				owners = append(owners, owner)
+			}
+		}
+	}
+	return owners, nil
 }
 
 // CheckRole implements script.Node.

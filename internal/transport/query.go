@@ -44,7 +44,7 @@ func valueOf(q script.Query, cmd redis.Cmder) (v script.Value) {
 		}
 	case *redis.DurationCmd:
 		v.N = cmd.Val().Milliseconds()
-		if cmd.Val() == -1 || cmd.Val() == -2 { // go-redis doesn't scale -1 and -2
+		if cmd.Val() == -1 || cmd.Val() == -2 { // go-redis doesn't scale those; other negative values have overflowed
 			v.N = int64(cmd.Val())
 		}
 	case *redis.StatusCmd:

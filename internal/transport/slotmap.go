@@ -20,28 +20,32 @@ func (t *Transport) awaitSlotMap(ctx context.Context) error {
 	if o := t.cluster.Options(); len(o.Addrs) < 2 || o.ClusterSlots != nil {
 		return nil
 	}
-	ended := make(chan struct{})
-	isOpen := t.cfg.Tasks.Go(func() { // go-redis shares one load between concurrent callers
-		defer close(ended)
-		if _, err := t.cluster.MasterForKey(t.cfg.Tasks.Context(), ""); err == nil || errors.Is(err, redis.ErrClusterTopologyUnhealthy) {
-			t.hasSlotMap.Store(true)
-		}
-	})
-	if !isOpen {
-		return nil
-	}
 	select {
-	case <-ended:
+	case <-t.loadingSlots.DoChan("", func() (any, error) { return nil, t.loadSlotMap() }):
 		return nil
 	case <-ctx.Done():
 		return errNoConnection
 	}
 }
 
+// loadSlotMap blocks until go-redis has tried to load the slot map, or the client is closed.
+func (t *Transport) loadSlotMap() error {
+	ended := make(chan error, 1)
+	isOpen := t.cfg.Tasks.Go(func() {
+		_, err := t.cluster.MasterForKey(t.cfg.Tasks.Context(), "")
+		t.hasSlotMap.Store(err == nil || errors.Is(err, redis.ErrClusterTopologyUnhealthy))
+		ended <- err
+	})
+	if !isOpen {
+		return nil
+	}
+	return <-ended
+}
+
 // reloadIfSilentLocked reloads the slot map at intervals while batches wait for a silent node, whose replica may have taken
 // over. A failed attempt causes a reload too, but with TLS the next attempt can be many seconds away.
 func (s *server) reloadIfSilentLocked(now time.Time) {
-	if s.reloadSlots == nil || s.conns.silentSince.IsZero() || s.batches.inFlight()+s.batches.waiting() == 0 {
+	if s.reloadSlots == nil || s.conns.silentSince.IsZero() || s.batches.inFlight()+s.batches.waiting() == 0 || s.isClosed() {
 		return
 	}
 	if now.Sub(later(s.conns.silentSince, s.reloadedAt)) >= connectTimeout {

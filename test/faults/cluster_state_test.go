@@ -48,6 +48,31 @@ func TestClusterThatIsDownButReadableIsAnOutage(t *testing.T) {
 	require.NoError(t, errors.Join(got.hold.Unlock(ctx), held.Unlock(ctx)))
 }
 
+// A cluster lists a primary without slots until somebody sends CLUSTER FORGET.
+func TestListingIgnoresADeadPrimaryWithoutSlots(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	cluster := redistest.StartCluster(t, 1)
+	empty, admin := redistest.Start(t, redistest.NodeArgs(redistest.Hang)...), cluster.Nodes()[0].Client(t)
+	id, err := empty.Client(t).Do(t.Context(), "cluster", "myid").Text()
+	require.NoError(t, err)
+	host, port, _ := strings.Cut(empty.Addr(), ":")
+	require.NoError(t, admin.ClusterMeet(t.Context(), host, port).Err())
+	eventually(t, "the cluster knows the node", func() bool { return strings.Contains(admin.ClusterNodes(t.Context()).Val(), id) })
+	empty.Kill()
+
+	c := newClient(t, cluster.Client(t))
+	require.NoError(t, c.Lock("name").Do(t.Context(), func(ctx context.Context) error {
+		var names []string
+		for info, err := range c.Locks(ctx, "*") {
+			require.NoError(t, err)
+			names = append(names, info.Name)
+		}
+		require.Equal(t, []string{"name"}, names)
+		return nil
+	}))
+}
+
 // The replica parameters of a URL apply to the caller's own commands, and never to those of holdfast.
 func TestOnlyTheCallersReadsGoToReplicas(t *testing.T) {
 	redistest.Long(t)

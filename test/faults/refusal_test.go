@@ -344,7 +344,8 @@ func TestClientsOfACluster(t *testing.T) {
 
 	t.Run("a passing error leaves pub/sub sharded", func(t *testing.T) {
 		rdb := cluster.Client(t)
-		rdb.AddHook(&refusingHook{})
+		hook := &refusingHook{}
+		rdb.OnNewNode(func(node *redis.Client) { node.AddHook(hook) })
 		l := newClient(t, rdb).Semaphore(t.Name())
 		_, err := l.TrySetPermits(t.Context(), 1)
 		require.ErrorIs(t, err, holdfast.ErrDenied)

@@ -99,8 +99,8 @@ func (s *Stage) cleanUp(ctx context.Context) error {
 	defer cancel()
 	remove := func(ctx context.Context, node redis.Cmdable) error {
 		keys := node.Scan(ctx, 0, "*"+s.Prefix+"*", 1000).Iterator()
-		for keys.Next(ctx) {
-			if err := s.DB.Del(ctx, keys.Val()).Err(); err != nil {
+		for key := range keys.Vals(ctx) {
+			if err := s.DB.Del(ctx, key).Err(); err != nil {
 				return err
 			}
 		}

@@ -32,7 +32,7 @@ func (p *process) awaitIdle() error {
 			return nil
 		case err == nil:
 			last = fmt.Errorf("worker: left %v after the last call, before Shutdown: %s", bound, strings.Join(left, "; "))
-		case ctx.Err() == nil || last == nil:
+		case ctx.Err() == nil && !errors.Is(err, context.DeadlineExceeded) || last == nil: // a socket may time out before ctx
 			last = fmt.Errorf("worker: check for leftovers before Shutdown: %w", err)
 		}
 		select {

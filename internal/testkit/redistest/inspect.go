@@ -33,8 +33,7 @@ func Keys(ctx context.Context, rdb redis.UniversalClient, part string) (found []
 	const noExpiry = -1
 	err = EachMaster(ctx, rdb, func(ctx context.Context, master redis.UniversalClient) error {
 		it := master.Scan(ctx, 0, "*", 1000).Iterator()
-		for it.Next(ctx) {
-			key := it.Val()
+		for key := range it.Vals(ctx) {
 			if !strings.Contains(key, part) {
 				continue
 			}
