@@ -46,7 +46,7 @@ func (h *handshakes) ended(now time.Time, took time.Duration, hasFailed bool) {
 
 // openSpare opens a connection of the main pool in the background, once, if a new client with TLS has none. It is first used
 // later in a stall than the other connection, so it more often outlasts the stall and saves a handshake. Without it, 300
-// clients didn't recover from a stall of 2 s.
+// clients may not recover from a stall of 2 s.
 func (s *server) openSpare() {
 	if !s.conns.hasTLS || !s.conns.handshakes.hasSpare.CompareAndSwap(false, true) {
 		return
