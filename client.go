@@ -102,13 +102,14 @@ type Client struct {
 // Configure rdb as follows:
 //
 //   - Set ReadTimeout to 1.5 s, which is half of the default command timeout. See [WithCommandTimeout].
-//   - Set ContextTimeoutEnabled to cut the time of an uncontended lock by about a third. The calling goroutine then
-//     sends the command itself. If there is no reply within 50 ms, that connection is closed and the Client retries
-//     in the background. That doesn't apply to a cluster, a failover client or a client with TLSConfig. If your
-//     own Dialer does the TLS handshake, set TLSConfig too, so that the Client knows that connections are expensive.
+//   - Set ContextTimeoutEnabled. On a single server without TLS, that also cuts the time of an uncontended lock by
+//     about a third, because the calling goroutine then sends the command itself. If there is no reply within 50 ms,
+//     that connection is closed and the Client retries in the background.
+//   - If your own Dialer does the TLS handshake, set TLSConfig too, so that the Client knows that connections are
+//     expensive.
 //   - Set DialerRetries to 1. Set DialTimeout to 15 s with TLS on a single server or under Sentinel, and otherwise to
 //     3 s. After a stall, Redis may need 15 s for the handshakes of a fleet. But on a cluster, go-redis may spend all
-//     its dials on a dead node before it looks for the next primary.
+//     its dials on a dead node before it looks for the next primary. A client from [Dial] is safe from both.
 //   - Make each hook wait for the next hook and return its result. A command that a hook abandons may still run.
 //   - Don't retry in a hook. Every call but a quota's Allow would still take effect once. But the Client can't see why
 //     the earlier attempt failed, so errors are less exact: Unlock may overlook a loss, or report one after a failover.

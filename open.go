@@ -27,9 +27,9 @@ import (
 // special characters of the password, as [net/url.UserPassword] does.
 //
 // Every form accepts the URL parameters of go-redis, such as read_timeout and pool_size. dial_timeout defaults to
-// the command timeout (see [WithCommandTimeout]), and for a TLS handshake to 15 s, except on a cluster. read_timeout
-// defaults to half of the command timeout (at least 500 ms), which leaves time for a retry. context_timeout_enabled
-// is always on.
+// the command timeout (see [WithCommandTimeout]). Unless it is set, a TLS handshake may go on for 15 s, and the next
+// dial gets its connection. read_timeout defaults to half of the command timeout (at least 500 ms), which leaves time
+// for a retry. context_timeout_enabled is always on.
 //
 // A cluster URL may have read_only, route_by_latency and route_randomly. They matter only to [Dial], because holdfast
 // sends its commands to primaries.
@@ -79,10 +79,9 @@ func Open(url string, opts ...Option) (*Client, error) {
 // Dial returns a go-redis client for a URL of the form that [Open] accepts. It doesn't contact Redis. Use it if you
 // also need Redis for your own commands: pass the result to [New], and close it after the holdfast client.
 //
-// Unlike in Open, dial_timeout and read_timeout have the defaults of go-redis, 5 s each, but a TLS handshake may
-// take 15 s, except on a cluster. Maintenance notifications have the default of go-redis too. On a cluster, read_only,
-// route_by_latency and route_randomly send your read-only commands to replicas. The commands of holdfast still go to
-// primaries.
+// Unlike in Open, dial_timeout and read_timeout have the defaults of go-redis, 5 s each. Maintenance notifications
+// have the default of go-redis too. On a cluster, read_only, route_by_latency and route_randomly send your read-only
+// commands to replicas. The commands of holdfast still go to primaries.
 //
 // ContextTimeoutEnabled is set, and applies to your commands too. When the deadline of its context passes, even a
 // blocking command returns and its connection is closed. The command may still run on the server.

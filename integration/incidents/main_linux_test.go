@@ -22,8 +22,9 @@ import (
 func TestMain(m *testing.M) {
 	wire.Enter()
 	redis.SetLogger(silent{}) // it logs every broken connection
-	// A dial of go-redis goes on after its client is closed.
+	// A dial of go-redis, and a handshake of holdfast, go on after the client is closed.
 	goleak.VerifyTestMain(m,
+		goleak.IgnoreAnyFunction("crypto/tls.(*Conn).handshakeContext"),
 		goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9/internal/pool.(*ConnPool).dialConn"),
 		goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9/internal/pool.(*ConnPool).tryDial"))
 }

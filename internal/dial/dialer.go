@@ -12,8 +12,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/transport"
 )
@@ -25,15 +23,13 @@ type dialer struct {
 	roots  *rootsFile  // nil with the system's roots
 	hosts  []string    // those in the URL
 	scheme schemeCheck
-	// isPatient means that a handshake has handshakeTimeout instead of the dial timeout.
-	isPatient bool
+	late   lateConnsByAddr
+	// isStrict means that the URL sets dial_timeout, so a handshake ends with its dial.
+	isStrict bool
 }
 
 func newDialer(u *URL) (*dialer, error) {
-	// In a small pool, handshakes with a frozen primary would leave no connection for the next primary.
-	hasSmallPool := u.Options.MaxActiveConns > 0 && u.Options.MaxActiveConns < redis.DefaultPipelinePoolSize
-	// On a cluster, the reload of the slot map would wait for a frozen node, and no command would find the next primary.
-	d := &dialer{isPatient: u.Options.DialTimeout == 0 && !hasSmallPool && u.Topology != Cluster}
+	d := &dialer{isStrict: u.Options.DialTimeout != 0}
 	if !u.UseTLS {
 		return d, nil
 	}
@@ -65,6 +61,10 @@ func hostOf(addr string) string {
 
 // dial opens a connection. go-redis limits ctx to its DialTimeout. No command has been sent if it fails.
 func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	late := d.late.to(addr)
+	if conn := late.take(); conn != nil {
+		return conn, nil
+	}
 	plain, err := connectPlain(ctx, network, addr)
 	if err != nil {
 		return nil, err
@@ -72,42 +72,30 @@ func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, erro
 	if d.tls == nil {
 		return d.scheme.watchFirstReply(plain, addr), nil
 	}
-	if d.isPatient {
-		patient, cancel := handshakeContext(ctx)
-		defer cancel()
-		ctx = patient
+	var conn net.Conn
+	handshake := func(ctx context.Context) (net.Conn, error) { return d.handshake(ctx, plain, addr) }
+	if d.isStrict {
+		conn, err = handshake(ctx)
+	} else {
+		conn, err = late.await(ctx, handshake)
 	}
-	conn := tls.Client(plain, d.tlsConfig(hostOf(addr)))
-	if err = d.scheme.handshake(ctx, conn, addr); err == nil {
-		return conn, nil
-	}
-	_ = plain.Close() // the handshake error matters more
 	switch {
-	case errors.Is(err, transport.ErrWrongScheme):
-		return nil, err // go-redis would retry a dial error
+	case err == nil, errors.Is(err, transport.ErrWrongScheme): // go-redis would retry a dial error
+		return conn, err
 	case errors.Is(err, context.DeadlineExceeded):
 		err = os.ErrDeadlineExceeded // must not look like the caller's context error
 	}
 	return nil, &net.OpError{Op: "dial", Net: network, Addr: plain.RemoteAddr(), Err: fmt.Errorf("TLS handshake: %w", err)}
 }
 
-// handshakeTimeout is much longer than any call waits. After a stall, Redis may have seconds of handshakes in its queue. If
-// clients abandoned theirs, it would spend all its time on handshakes that nobody finishes. go-redis keeps a late
-// connection for the next command.
-const handshakeTimeout = 15 * time.Second
-
-// handshakeContext returns a context that ends after handshakeTimeout instead of at the deadline of ctx, or if ctx is canceled before its deadline.
-func handshakeContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	patient, cancel := context.WithTimeout(context.WithoutCancel(ctx), handshakeTimeout)
-	stop := context.AfterFunc(ctx, func() {
-		if errors.Is(ctx.Err(), context.Canceled) {
-			cancel()
-		}
-	})
-	return patient, func() {
-		stop()
-		cancel()
+// handshake starts TLS on a connection, or closes it.
+func (d *dialer) handshake(ctx context.Context, plain net.Conn, addr string) (net.Conn, error) {
+	conn := tls.Client(plain, d.tlsConfig(hostOf(addr)))
+	if err := d.scheme.handshake(ctx, conn, addr); err != nil {
+		_ = plain.Close() // the handshake error matters more
+		return nil, err
 	}
+	return conn, nil
 }
 
 // tlsConfig returns the configuration for a connection to host. Unless the name to verify is fixed, the certificate
