@@ -162,7 +162,7 @@ func TestSlowLinkIsServedWithinTenSecondsWithTheRateZero(t *testing.T) {
 }
 
 func TestNewCallsAreServedSoonAfterConnectionsAreDropped(t *testing.T) {
-	for _, rate := range []float64{5, 300, 1500} {
+	for _, rate := range []float64{1, 2, 5, 300, 1500} {
 		for _, c := range []struct{ readTimeout, handshake time.Duration }{{0, 0}, {5 * time.Second, 0}, {0, rsaHandshake}, {5 * time.Second, rsaHandshake}} {
 			t.Run(fmt.Sprint(rate, "/", c), func(t *testing.T) {
 				t.Parallel()
@@ -199,6 +199,16 @@ func TestHandshakesOfAFleetDoNotProlongAStall(t *testing.T) {
 			requireServedFrom(t, s, stalledAt+c.stall+c.recovery)
 		})
 	}
+}
+
+// The first stall has used up the clients' spare connections.
+func TestFleetWithTLSRecoversFromASecondStall(t *testing.T) {
+	t.Parallel()
+	const clients, stall, secondAt = 100, 2 * time.Second, 13 * time.Second
+	s := troubled(t, 5*clients, limit{deadline: time.Second},
+		trouble{kind: stalled, at: 4 * time.Second, length: stall}, trouble{kind: stalled, at: secondAt, length: stall})
+	s.clients, s.handshake = clients, rsaHandshake
+	requireServedFrom(t, s, secondAt+stall+3*time.Second)
 }
 
 // Without a deadline in the context, the client can't know which callers are about to leave.

@@ -29,15 +29,15 @@ const (
 )
 
 // isServed reports whether a request has succeeded in time. Do returns only after the release, so the release counts where
-// docs/load.md promises that: in an overload of a nearby server.
+// docs/load.md promises that: in an overload of a nearby server, unless a large fleet has mixed deadlines.
 func (h *streamHistory) isServed(v *visit) bool {
-	countsRelease := h.load > 1 && max(h.roundTrip, h.newRoundTrip) <= usualDeadline/20
+	countsRelease := h.load > 1 && max(h.roundTrip, h.newRoundTrip) <= usualDeadline/20 && (h.clients < 50 || len(h.limits) == 1)
 	return v.err == nil && (!countsRelease || v.deadline == 0 || v.released-v.arrived <= v.deadline)
 }
 
 // settlesLate reports whether the link becomes so slow that a client with the rate 0 needs slowLinkTime to accept it.
-func (h *streamHistory) settlesLate() bool {
-	return h.shedAbove == 0 && h.newRoundTrip >= usualDeadline/5
+func (s *stream) settlesLate() bool {
+	return s.load > 1 && s.shedAbove == 0 && s.newRoundTrip >= usualDeadline/5
 }
 
 // served returns the times that the served requests took which arrived between from and to.
@@ -122,7 +122,6 @@ func (h *streamHistory) checkVisit(v *visit) error {
 func (h *streamHistory) mustServe(v *visit) bool {
 	isDisturbed := h.stall > 0 && v.arrived > h.eventAt()-usualDeadline && v.arrived < h.eventAt()+h.stall+recoveryTime
 	isOverloaded := h.load > 1 && v.arrived < h.loadEnd()+recoveryTime
-	isDisturbed = isDisturbed || h.load > 1 && h.settlesLate() && v.arrived < h.eventAt()+slowLinkTime
 	return !isDisturbed && !isOverloaded && (v.deadline == 0 || v.deadline >= usualDeadline)
 }
 
@@ -138,7 +137,7 @@ func (h *streamHistory) check() error {
 			return fmt.Errorf("the server had room for the request at %v: %w", v.arrived, v.err)
 		}
 	}
-	if h.load > 1 && !h.settlesLate() { // such a stream ends within slowLinkTime
+	if h.load > 1 {
 		return h.checkOverload()
 	}
 	return nil
@@ -148,7 +147,9 @@ func (h *streamHistory) check() error {
 // servedShare, and a server that runs only cleanup has a full usefulShare.
 func (h *streamHistory) checkOverload() error {
 	from := leadIn + cmp.Or(h.settling, settlingTime)
-	if h.stall+h.newRoundTrip > 0 {
+	if h.settlesLate() {
+		from = h.eventAt() + slowLinkTime
+	} else if h.stall+h.newRoundTrip > 0 {
 		from = h.eventAt() + h.stall + recoveryTime
 	}
 	if share := h.servedShare(from, h.loadEnd()); share < 0.8 {

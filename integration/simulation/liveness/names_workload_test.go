@@ -19,7 +19,6 @@ import (
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 	"github.com/holdfast-go/holdfast/integration/simulation/server"
 	"github.com/holdfast-go/holdfast/internal/task"
-	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
 const (
@@ -99,11 +98,11 @@ func drawStream(seed uint64, k kind) stream {
 	case 1:
 		s.newRoundTrip, s.length = pick(d, ms, 10*ms, 40*ms), 7*time.Second
 	}
-	if s.clients == 1 && s.newRoundTrip > 0 { // it needn't pay the price of the rate 0; see settlesLate
-		s.shedAbove = throttle.DefaultRate
-	}
 	if s.load > 1 && s.load < 2 { // the server's queue grows for seconds before callers fail
 		s.length = 3 * cleanupDelay
+	}
+	if s.settlesLate() {
+		s.length = 2 * (slowLinkTime + 2*time.Second)
 	}
 	return s
 }
