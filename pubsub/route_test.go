@@ -22,10 +22,14 @@ import (
 const lowChannel, highChannel = "{b}", "{a}"
 
 // The addresses only tell the nodes apart: connections are in memory. go-redis would look a host name up.
-const highNode, deadNode, demotedNode, promotedNode = ":1", ":2", ":3", ":4"
+const (
+	host                            = "127.0.0.1"
+	highNode, deadNode, demotedNode = host + ":1", host + ":2", host + ":3"
+	promotedNode, failedNode        = host + ":4", host + ":5"
+)
 
 // fakeCluster is a hub in a bubble. Its nodes confirm every SSUBSCRIBE, as a replica does for its master's slots.
-// deadNode refuses connections.
+// deadNode refuses connections, and the slot map says that failedNode has failed.
 type fakeCluster struct {
 	*Hub
 	lowMaster    atomic.Pointer[string] // the address that the slot map has for the lower half
@@ -38,7 +42,11 @@ func onFakeCluster(t *testing.T, lowMaster string, test func(*testing.T, *fakeCl
 	synctest.Test(t, func(t *testing.T) {
 		c, tasks := new(fakeCluster), task.NewGroup()
 		c.lowMaster.Store(&lowMaster)
-		rdb := redis.NewClusterClient(&redis.ClusterOptions{ClusterSlots: c.slots, Dialer: c.dial, Protocol: 2, DisableIdentity: true})
+		options := &redis.ClusterOptions{ClusterSlots: c.slots, Dialer: c.dial, Protocol: 2, DisableIdentity: true}
+		if lowMaster == failedNode { // only CLUSTER SHARDS can say that
+			options.ClusterSlots, options.Addrs = nil, []string{highNode}
+		}
+		rdb := redis.NewClusterClient(options)
 		c.Hub = New(rdb, func(context.Context) (bool, error) { return true, nil }, tasks, nil)
 		defer func() {
 			tasks.Stop()
@@ -55,6 +63,17 @@ func (c *fakeCluster) slots(context.Context) ([]redis.ClusterSlot, error) {
 		{Start: 0, End: 8191, Nodes: []redis.ClusterNode{{Addr: *c.lowMaster.Load()}}},
 		{Start: 8192, End: 16383, Nodes: []redis.ClusterNode{{Addr: highNode}}},
 	}, nil
+}
+
+// shardReply returns one element of the reply to CLUSTER SHARDS.
+func shardReply(firstSlot, lastSlot int, master string) string {
+	health := "online"
+	if master == failedNode {
+		health = "failed"
+	}
+	return fmt.Sprintf("*4\r\n+slots\r\n*2\r\n:%d\r\n:%d\r\n+nodes\r\n*1\r\n", firstSlot, lastSlot) +
+		fmt.Sprintf("*10\r\n+id\r\n+%s\r\n+endpoint\r\n+%s\r\n+port\r\n%s\r\n+role\r\n+master\r\n+health\r\n+%s\r\n",
+			master, host, master[len(host):], health)
 }
 
 func (c *fakeCluster) dial(_ context.Context, _, addr string) (net.Conn, error) {
@@ -81,9 +100,15 @@ func (c *fakeCluster) serve(conn net.Conn, addr string) {
 			}
 		}
 		reply := "-ERR unknown command '" + args[0] + "'\r\n"
-		if args[0] == "ssubscribe" {
-			c.subscribedAt.Store(args[1], addr)
-			reply = fmt.Sprintf("*3\r\n+ssubscribe\r\n+%s\r\n:1\r\n", args[1])
+		switch args[0] {
+		case "cluster":
+			reply = "*2\r\n" + shardReply(0, 8191, *c.lowMaster.Load()) + shardReply(8192, 16383, highNode)
+		case "ssubscribe":
+			reply = ""
+			for _, channel := range args[1:] {
+				c.subscribedAt.Store(channel, addr)
+				reply += fmt.Sprintf("*3\r\n+ssubscribe\r\n+%s\r\n:1\r\n", channel)
+			}
 		}
 		if _, err := conn.Write([]byte(reply)); err != nil {
 			return
@@ -112,6 +137,21 @@ func TestDeadNodeDelaysNoChannelOfAnother(t *testing.T) {
 		c.lowMaster.Store(new(promotedNode))
 		time.Sleep(3 * maxReconnect)
 		c.requireSubscribed(t, lowChannel, promotedNode)
+	})
+}
+
+// go-redis refuses to look up a channel of such a node. The hub looks up the channels that are due together.
+func TestFailedNodeDelaysNoChannelOfAnother(t *testing.T) {
+	onFakeCluster(t, failedNode, func(t *testing.T, c *fakeCluster) {
+		for i := range 50 {
+			c.Subscribe(fmt.Sprint(lowChannel, i))
+			channel := fmt.Sprint(highChannel, i)
+			c.Subscribe(channel)
+			c.requireSubscribed(t, channel, highNode)
+		}
+		c.lowMaster.Store(new(promotedNode))
+		time.Sleep(3 * maxReconnect)
+		c.requireSubscribed(t, lowChannel+"0", promotedNode)
 	})
 }
 

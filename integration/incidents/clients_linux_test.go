@@ -90,12 +90,12 @@ func (d *deployment) connect(t *testing.T, s setup, n int) (clients []*client) {
 	return clients
 }
 
-func (d *deployment) holdfast(t *testing.T, s setup) (c *holdfast.Client) {
+func (d *deployment) holdfast(t *testing.T, s setup, opts ...holdfast.Option) (c *holdfast.Client) {
 	var err error
 	if s == opened {
-		c, err = holdfast.Open(d.url())
+		c, err = holdfast.Open(d.url(), opts...)
 	} else {
-		c, err = holdfast.New(d.goRedis(t))
+		c, err = holdfast.New(d.goRedis(t), opts...)
 	}
 	require.NoError(t, err)
 	t.Cleanup(func() { assert.NoError(t, c.Close()) })

@@ -3,6 +3,7 @@
 package incidents
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -12,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
 	"github.com/holdfast-go/holdfast/integration/internal/wire"
 )
@@ -100,6 +102,27 @@ func testIncident(t *testing.T, d *deployment, strike incident) {
 	for _, s := range []setup{opened, advised} {
 		assert.Empty(t, seen[s].lost, s)
 		assert.LessOrEqual(t, seen[s].gap, min(seen[control].gap, back+slowestControl)+muchLater, s)
+	}
+}
+
+// The read needs a pipeline, for which go-redis would open a second connection.
+func TestQuietClientIsServedWhileDialsHang(t *testing.T) {
+	const lease = 6 * time.Second
+	for _, s := range []setup{opened, advised} {
+		t.Run(string(s), func(t *testing.T) {
+			t.Parallel()
+			d := deploy(t, topology.Single, withoutTLS, 0)
+			l := d.holdfast(t, s, holdfast.WithLease(lease)).Lock("n")
+			hold, err := l.Lock(t.Context())
+			require.NoError(t, err)
+			incidents["dials"](t, d)
+
+			isLocked, err := l.IsLocked(t.Context())
+			assert.NoError(t, err)
+			assert.True(t, isLocked)
+			time.Sleep(2 * lease)
+			require.NoError(t, context.Cause(hold.Context()))
+		})
 	}
 }
 

@@ -106,7 +106,7 @@ func TestOnlyTheCallersReadsGoToReplicas(t *testing.T) {
 		rdb, err := holdfast.Dial(url + query)
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, rdb.Close()) })
-		if strings.HasPrefix(query, "route_by_latency") { // in go-redis 9.23, its probes race with the setup of a node
+		if strings.HasPrefix(query, "route_by_latency") { // in go-redis, its probes race with the setup of a node
 			options := rdb.(*redis.ClusterClient).Options()
 			require.True(t, options.RouteByLatency)
 			require.Equal(t, time.Second, options.RouteByLatencyTolerance)
