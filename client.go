@@ -109,7 +109,8 @@ type Client struct {
 //     expensive.
 //   - Set DialerRetries to 1. Set DialTimeout to 15 s with TLS on a single server or under Sentinel, and otherwise to
 //     3 s. After a stall, Redis may need 15 s for the handshakes of a fleet. But on a cluster, go-redis may spend all
-//     its dials on a dead node before it looks for the next primary. A client from [Dial] is safe from both.
+//     its dials on a dead node before it looks for the next primary. With TLS, prefer a cluster client from
+//     [Dial], whose handshakes go on after their dials have timed out.
 //   - Make each hook wait for the next hook and return its result. A command that a hook abandons may still run.
 //   - Don't retry in a hook. Every call but a quota's Allow would still take effect once. But the Client can't see why
 //     the earlier attempt failed, so errors are less exact: Unlock may overlook a loss, or report one after a failover.
@@ -382,7 +383,8 @@ func (c *Client) Shutdown(ctx context.Context) error {
 //   - The client was created by [New] and Redis is unresponsive. Commands in flight can't be interrupted. They
 //     end after the ReadTimeout of the go-redis client (5 s by default), and their results are ignored. Close
 //     logs a warning.
-//   - A connection is being opened. go-redis doesn't interrupt that, and a TLS handshake may take 15 s.
+//   - A connection is being opened. go-redis doesn't interrupt that, and a TLS handshake may take 15 s. On a
+//     cluster, the connection of a slow handshake then stays open for another 10 s.
 //   - A logger or an observer blocks. It keeps one goroutine alive until it returns.
 func (c *Client) Close() error { return c.close(context.Background()) }
 

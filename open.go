@@ -27,9 +27,9 @@ import (
 // special characters of the password, as [net/url.UserPassword] does.
 //
 // Every form accepts the URL parameters of go-redis, such as read_timeout and pool_size. dial_timeout defaults to
-// the command timeout (see [WithCommandTimeout]). Unless it is set, a TLS handshake may go on for 15 s, and the next
-// dial gets its connection. read_timeout defaults to half of the command timeout (at least 500 ms), which leaves time
-// for a retry. context_timeout_enabled is always on.
+// the command timeout (see [WithCommandTimeout]), and on a cluster with TLS to at least 3 s. Unless it is set, a TLS
+// handshake may go on for 15 s, and a later command gets its connection. read_timeout defaults to half of the command
+// timeout (at least 500 ms), which leaves time for a retry. context_timeout_enabled is always on.
 //
 // A cluster URL may have read_only, route_by_latency and route_randomly. They matter only to [Dial], because holdfast
 // sends its commands to primaries.

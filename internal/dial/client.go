@@ -54,6 +54,9 @@ func NewClient(url string, c Defaults) (redis.UniversalClient, error) {
 	// any caller.
 	o.DialerRetries = cmp.Or(o.DialerRetries, 1)
 	o.DialTimeout = cmp.Or(o.DialTimeout, c.DialTimeout)
+	if d.slowHandshake == outlastsDial && o.DialTimeout > 0 {
+		o.DialTimeout = max(o.DialTimeout, leastDialTimeout)
+	}
 	o.ReadTimeout = cmp.Or(o.ReadTimeout, c.ReadTimeout)
 	o.ContextTimeoutEnabled = true
 	o.OnConnect = c.setName

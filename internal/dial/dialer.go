@@ -23,13 +23,13 @@ type dialer struct {
 	roots  *rootsFile  // nil with the system's roots
 	hosts  []string    // those in the URL
 	scheme schemeCheck
-	late   lateConnsByAddr
-	// isStrict means that the URL sets dial_timeout, so a handshake ends with its dial.
-	isStrict bool
+
+	slowHandshake slowHandshake
+	finished      finishedByAddr
 }
 
 func newDialer(u *URL) (*dialer, error) {
-	d := &dialer{isStrict: u.Options.DialTimeout != 0}
+	d := &dialer{slowHandshake: slowHandshakeOf(u)}
 	if !u.UseTLS {
 		return d, nil
 	}
@@ -61,9 +61,10 @@ func hostOf(addr string) string {
 
 // dial opens a connection. go-redis limits ctx to its DialTimeout. No command has been sent if it fails.
 func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	late := d.late.to(addr)
-	if conn := late.take(); conn != nil {
-		return conn, nil
+	if d.slowHandshake == outlastsDial {
+		if conn := d.finished.to(addr).take(); conn != nil {
+			return conn, nil
+		}
 	}
 	plain, err := connectPlain(ctx, network, addr)
 	if err != nil {
@@ -72,13 +73,7 @@ func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, erro
 	if d.tls == nil {
 		return d.scheme.watchFirstReply(plain, addr), nil
 	}
-	var conn net.Conn
-	handshake := func(ctx context.Context) (net.Conn, error) { return d.handshake(ctx, plain, addr) }
-	if d.isStrict {
-		conn, err = handshake(ctx)
-	} else {
-		conn, err = late.await(ctx, handshake)
-	}
+	conn, err := d.startTLS(ctx, plain, addr)
 	switch {
 	case err == nil, errors.Is(err, transport.ErrWrongScheme): // go-redis would retry a dial error
 		return conn, err
@@ -86,16 +81,6 @@ func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, erro
 		err = os.ErrDeadlineExceeded // must not look like the caller's context error
 	}
 	return nil, &net.OpError{Op: "dial", Net: network, Addr: plain.RemoteAddr(), Err: fmt.Errorf("TLS handshake: %w", err)}
-}
-
-// handshake starts TLS on a connection, or closes it.
-func (d *dialer) handshake(ctx context.Context, plain net.Conn, addr string) (net.Conn, error) {
-	conn := tls.Client(plain, d.tlsConfig(hostOf(addr)))
-	if err := d.scheme.handshake(ctx, conn, addr); err != nil {
-		_ = plain.Close() // the handshake error matters more
-		return nil, err
-	}
-	return conn, nil
 }
 
 // tlsConfig returns the configuration for a connection to host. Unless the name to verify is fixed, the certificate

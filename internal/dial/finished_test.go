@@ -16,19 +16,19 @@ import (
 
 const dialTimeout = 3 * time.Second
 
-// slowHandshake is a handshake that takes some time, and its connection.
-type slowHandshake struct {
+// fakeHandshake is a handshake that takes some time, and its connection.
+type fakeHandshake struct {
 	net.Conn
 	takes    time.Duration
 	isClosed atomic.Bool
 }
 
-func (h *slowHandshake) Close() error {
+func (h *fakeHandshake) Close() error {
 	h.isClosed.Store(true)
 	return nil
 }
 
-func (h *slowHandshake) run(ctx context.Context) (net.Conn, error) {
+func (h *fakeHandshake) run(ctx context.Context) (net.Conn, error) {
 	select {
 	case <-time.After(h.takes):
 		return h, nil
@@ -39,11 +39,11 @@ func (h *slowHandshake) run(ctx context.Context) (net.Conn, error) {
 }
 
 // timeOut lets a dial end before its handshake, which it returns.
-func timeOut(t *testing.T, late lateConns, takes time.Duration) *slowHandshake {
+func timeOut(t *testing.T, finished finishedConns, takes time.Duration) *fakeHandshake {
 	ctx, cancel := context.WithTimeout(t.Context(), dialTimeout)
 	defer cancel()
-	h, start := &slowHandshake{takes: takes}, time.Now()
-	_, err := late.await(ctx, h.run)
+	h, start := &fakeHandshake{takes: takes}, time.Now()
+	_, err := finished.await(ctx, h.run)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.Equal(t, dialTimeout, time.Since(start))
 	return h
@@ -54,15 +54,15 @@ func sleep(d time.Duration) {
 	synctest.Wait()
 }
 
-func TestLateConnectionGoesToOneDialOfItsAddress(t *testing.T) {
+func TestFinishedConnectionGoesToOneDialOfItsAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var late lateConnsByAddr
-		h := timeOut(t, late.to("a"), dialTimeout+time.Second)
-		require.Nil(t, late.to("a").take())
+		var finished finishedByAddr
+		h := timeOut(t, finished.to("a"), dialTimeout+time.Second)
+		require.Nil(t, finished.to("a").take())
 		sleep(time.Second)
-		require.Nil(t, late.to("b").take())
-		require.Same(t, h, late.to("a").take())
-		require.Nil(t, late.to("a").take())
+		require.Nil(t, finished.to("b").take())
+		require.Same(t, h, finished.to("a").take())
+		require.Nil(t, finished.to("a").take())
 		sleep(time.Hour)
 		require.False(t, h.isClosed.Load())
 	})
@@ -70,16 +70,16 @@ func TestLateConnectionGoesToOneDialOfItsAddress(t *testing.T) {
 
 func TestDialTakesTheHandshakeThatEndsFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		late := make(lateConns, maxLateConns)
-		earlier, own := timeOut(t, late, dialTimeout+time.Second), &slowHandshake{takes: 2 * time.Second}
-		conn, err := late.await(t.Context(), own.run)
+		finished := make(finishedConns, maxKept)
+		earlier, own := timeOut(t, finished, dialTimeout+time.Second), &fakeHandshake{takes: 2 * time.Second}
+		conn, err := finished.await(t.Context(), own.run)
 		require.NoError(t, err)
 		require.Same(t, earlier, conn)
 		sleep(time.Second)
-		require.Same(t, own, late.take())
+		require.Same(t, own, finished.take())
 
-		hung := timeOut(t, late, time.Hour)
-		conn, err = late.await(t.Context(), own.run)
+		hung := timeOut(t, finished, time.Hour)
+		conn, err = finished.await(t.Context(), own.run)
 		require.NoError(t, err)
 		require.Same(t, own, conn)
 		sleep(handshakeTimeout - dialTimeout - own.takes)
@@ -87,23 +87,23 @@ func TestDialTakesTheHandshakeThatEndsFirst(t *testing.T) {
 	})
 }
 
-func TestLateConnectionsThatNoDialTakesAreClosed(t *testing.T) {
+func TestFinishedConnectionsThatNoDialTakesAreClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		late := make(lateConns, 1)
-		kept, surplus := &slowHandshake{}, &slowHandshake{}
-		late.put(kept)
-		late.put(surplus)
-		sleep(lateConnTime - 1)
+		finished := make(finishedConns, 1)
+		kept, surplus := &fakeHandshake{}, &fakeHandshake{}
+		finished.put(kept)
+		finished.put(surplus)
+		sleep(keepTime - 1)
 		require.True(t, surplus.isClosed.Load())
 		require.False(t, kept.isClosed.Load())
 		sleep(1)
 		require.True(t, kept.isClosed.Load())
-		require.Nil(t, late.take())
+		require.Nil(t, finished.take())
 
-		late.put(kept)
-		sleep(lateConnTime)
-		own := &slowHandshake{takes: time.Second}
-		conn, err := late.await(t.Context(), own.run)
+		finished.put(kept)
+		sleep(keepTime)
+		own := &fakeHandshake{takes: time.Second}
+		conn, err := finished.await(t.Context(), own.run)
 		require.NoError(t, err)
 		require.Same(t, own, conn)
 	})
@@ -113,8 +113,8 @@ func TestCanceledDialEndsItsHandshake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, cancel)
-		h := &slowHandshake{takes: 2 * time.Second}
-		_, err := make(lateConns).await(ctx, h.run)
+		h := &fakeHandshake{takes: 2 * time.Second}
+		_, err := make(finishedConns).await(ctx, h.run)
 		require.ErrorIs(t, err, context.Canceled)
 		synctest.Wait()
 		require.True(t, h.isClosed.Load())
