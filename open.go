@@ -27,9 +27,12 @@ import (
 // special characters of the password, as [net/url.UserPassword] does.
 //
 // Every form accepts the URL parameters of go-redis, such as read_timeout and pool_size. dial_timeout defaults to
-// the command timeout (see [WithCommandTimeout]), and on a cluster with TLS to at least 3 s. Unless it is set, a TLS
-// handshake may go on for 15 s, and a later command gets its connection. read_timeout defaults to half of the command
-// timeout (at least 500 ms), which leaves time for a retry. context_timeout_enabled is always on.
+// the command timeout (see [WithCommandTimeout]). read_timeout defaults to half of it (at least 500 ms), which leaves
+// time for a retry. context_timeout_enabled is always on.
+//
+// Unless the URL sets dial_timeout, or a max_active_conns below 10, a TLS handshake may take 15 s, and a later command
+// gets its connection. On a cluster, a dial then has at least 3 s. If the handshake takes longer than that, its
+// connection waits for 10 s, and doesn't count toward max_active_conns meanwhile.
 //
 // A cluster URL may have read_only, route_by_latency and route_randomly. They matter only to [Dial], because holdfast
 // sends its commands to primaries.

@@ -76,7 +76,7 @@ func (f finishedConns) await(ctx context.Context, handshake func(context.Context
 		select {
 		case own <- result{conn, err}:
 		case <-hasReturned:
-			if err == nil { // the dial has reported a timeout instead of an error
+			if err == nil { // an error is dropped, because the dial has returned
 				f.put(conn)
 			}
 		}
