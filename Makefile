@@ -39,14 +39,14 @@ bench: ## measure how the client's cost grows, and what a free lock costs; BENCH
 	@go test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -timeout 30m ./test/bench
 
 demo-svg: ## regenerate the README's animation from the demo's output
-	@go run ./cmd/holdfast demo | go run ./test/recording > docs/demo.svg
+	@go run ./cmd/holdfast demo | go run ./test/tools recording > docs/demo.svg
 
 screenshots: ## take screenshots of the web page in Chromium, into .cache/screenshots and docs/ui.png
 	@HOLDFAST_SCREENSHOTS=$(CURDIR)/.cache/screenshots PKGS=./integration/observability scripts/test.sh -run '^TestPage$$'
 	@cp .cache/screenshots/light.png docs/ui.png
 
 llms: ## regenerate llms.txt, for coding assistants, from the code
-	@go run ./test/llms > .llms.new && mv .llms.new llms.txt
+	@go run ./test/tools llms > .llms.new && mv .llms.new llms.txt
 
 bench-peers: ## compare with other libraries (6 minutes); writes docs/benchmarks.md and its chart; ROUNDS=1 is a short run; RUN=Allow prints a part instead
 	@scripts/test.sh --setup

@@ -8,10 +8,10 @@ import (
 )
 
 // llms.txt matches the current code.
-func TestIsNew(t *testing.T) {
-	want, err := write("../..")
+func TestLLMsTextIsCurrent(t *testing.T) {
+	want, err := llmsText(root)
 	require.NoError(t, err)
-	got, err := os.ReadFile("../../llms.txt")
+	got, err := os.ReadFile(root + "/llms.txt")
 	require.NoError(t, err)
 	require.True(t, want == string(got), "run make llms, and commit llms.txt")
 }

@@ -1,5 +1,3 @@
-// Command llms generates llms.txt, a summary of this library for coding assistants, from top.md and the signatures
-// in the code. Run it with make llms.
 package main
 
 import (
@@ -17,29 +15,19 @@ import (
 	"strings"
 )
 
-//go:embed top.md
-var top string
+//go:embed llms_top.md
+var llmsTop string
 
 const module = "github.com/holdfast-go/holdfast"
 
 // packages lists the directories of the public packages.
 var packages = []string{".", "rlock", "rrwlock", "relection", "rgroup", "rsemaphore", "rlatch", "rlimiter", "rquota", "holdfasthttp", "inspect", "holdfastui", "fence", "schedule", "holdfastotel", "holdfasttest"}
 
-func main() {
-	out, err := write(".")
-	if err == nil {
-		_, err = os.Stdout.WriteString(out)
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "llms:", err)
-		os.Exit(1)
-	}
-}
-
-// write returns the complete text, generated from the code under root.
-func write(root string) (string, error) {
-	w := &writer{root: root, files: token.NewFileSet()}
-	w.WriteString(top)
+// llmsText returns llms.txt, a summary of this library for coding assistants. It has llms_top.md, and the signatures of
+// the code under root.
+func llmsText(root string) (string, error) {
+	w := &llmsWriter{root: root, files: token.NewFileSet()}
+	w.WriteString(llmsTop)
 	for _, dir := range packages {
 		p, err := w.load(dir)
 		if err != nil {
@@ -55,7 +43,7 @@ func write(root string) (string, error) {
 	return w.String(), nil
 }
 
-type writer struct {
+type llmsWriter struct {
 	bytes.Buffer
 
 	root   string
@@ -64,7 +52,7 @@ type writer struct {
 }
 
 // load reads the package in a folder, without its tests.
-func (w *writer) load(dir string) (*doc.Package, error) {
+func (w *llmsWriter) load(dir string) (*doc.Package, error) {
 	names, err := filepath.Glob(filepath.Join(w.root, dir, "*.go"))
 	if err != nil {
 		return nil, err
@@ -84,7 +72,7 @@ func (w *writer) load(dir string) (*doc.Package, error) {
 }
 
 // list writes what a package exports.
-func (w *writer) list(p *doc.Package) error {
+func (w *llmsWriter) list(p *doc.Package) error {
 	for _, v := range append(p.Consts, p.Vars...) {
 		w.values(p, v)
 	}
@@ -97,7 +85,7 @@ func (w *writer) list(p *doc.Package) error {
 	return nil
 }
 
-func (w *writer) typ(p *doc.Package, t *doc.Type) error {
+func (w *llmsWriter) typ(p *doc.Package, t *doc.Type) error {
 	spec, ok := t.Decl.Specs[0].(*ast.TypeSpec)
 	if !ok {
 		return fmt.Errorf("type %s.%s: unexpected declaration", p.Name, t.Name)
@@ -118,7 +106,7 @@ func (w *writer) typ(p *doc.Package, t *doc.Type) error {
 
 // funcs writes functions or methods. It only names those already listed for another type, and omits deprecated
 // ones, which include those meant for other packages of this module.
-func (w *writer) funcs(p *doc.Package, funcs []*doc.Func) {
+func (w *llmsWriter) funcs(p *doc.Package, funcs []*doc.Func) {
 	var again []string
 	for _, f := range funcs {
 		signature := f.Name + w.print(f.Decl.Type)
@@ -137,7 +125,7 @@ func (w *writer) funcs(p *doc.Package, funcs []*doc.Func) {
 }
 
 // aliased writes the fields and methods of a type declared in an internal package.
-func (w *writer) aliased(spec *ast.TypeSpec) error {
+func (w *llmsWriter) aliased(spec *ast.TypeSpec) error {
 	name, ok := spec.Type.(*ast.SelectorExpr)
 	if !ok || !spec.Assign.IsValid() {
 		return nil
@@ -162,7 +150,7 @@ func (w *writer) aliased(spec *ast.TypeSpec) error {
 	return nil
 }
 
-func (w *writer) fields(p *doc.Package, s *ast.StructType) {
+func (w *llmsWriter) fields(p *doc.Package, s *ast.StructType) {
 	for _, f := range s.Fields.List {
 		for _, name := range f.Names {
 			if name.IsExported() {
@@ -173,7 +161,7 @@ func (w *writer) fields(p *doc.Package, s *ast.StructType) {
 }
 
 // values writes constants and variables, a line each.
-func (w *writer) values(p *doc.Package, v *doc.Value) {
+func (w *llmsWriter) values(p *doc.Package, v *doc.Value) {
 	for _, s := range v.Decl.Specs {
 		spec := s.(*ast.ValueSpec)
 		text := spec.Doc.Text()
@@ -189,7 +177,7 @@ func (w *writer) values(p *doc.Package, v *doc.Value) {
 }
 
 // line writes a declaration without its body.
-func (w *writer) line(p *doc.Package, decl ast.Node, text string) {
+func (w *llmsWriter) line(p *doc.Package, decl ast.Node, text string) {
 	switch d := decl.(type) {
 	case *ast.FuncDecl:
 		d.Doc, d.Body = nil, nil
@@ -199,7 +187,7 @@ func (w *writer) line(p *doc.Package, decl ast.Node, text string) {
 	w.say(p, w.print(decl), text)
 }
 
-func (w *writer) say(p *doc.Package, code, text string) {
+func (w *llmsWriter) say(p *doc.Package, code, text string) {
 	w.WriteString(code)
 	if text = p.Synopsis(text); text != "" {
 		w.WriteString(" // " + text)
@@ -212,7 +200,7 @@ var (
 	spaces   = regexp.MustCompile(`\n\s*`)
 )
 
-func (w *writer) print(n ast.Node) string {
+func (w *llmsWriter) print(n ast.Node) string {
 	var b bytes.Buffer
 	if err := printer.Fprint(&b, w.files, n); err != nil { // fails only for invalid Go
 		panic(err)

@@ -1,5 +1,4 @@
-// Package godoc checks the package documentation as users see it.
-package godoc
+package main
 
 import (
 	"go/ast"
@@ -20,8 +19,7 @@ import (
 )
 
 const (
-	module = "github.com/holdfast-go/holdfast"
-	root   = "../.."
+	root = "../.."
 )
 
 // fieldRow matches a row of the table of fields in a doc comment, and captures the field's name and type.

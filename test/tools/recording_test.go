@@ -12,10 +12,10 @@ import (
 
 // The picture is well-formed, and has the parts that are shown and no others.
 func TestPicture(t *testing.T) {
-	lines, err := read(strings.NewReader("holdfast demo: three pods\n\n1. The report\n  0.1s  pod 1  <runs> it\n\n2. The stock\n  0.2s  pod 2  sells\n4. A leader dies\n  0.3s  pod 3 gets SIGKILL\nVerdict\n"))
+	lines, err := readDemo(strings.NewReader("holdfast demo: three pods\n\n1. The report\n  0.1s  pod 1  <runs> it\n\n2. The stock\n  0.2s  pod 2  sells\n4. A leader dies\n  0.3s  pod 3 gets SIGKILL\nVerdict\n"))
 	require.NoError(t, err)
 	require.Equal(t, []string{"The report", "  0.1s  pod 1  <runs> it", "", "A leader dies", "  0.3s  pod 3 gets SIGKILL"}, lines)
-	d := xml.NewDecoder(strings.NewReader(draw(lines)))
+	d := xml.NewDecoder(strings.NewReader(drawDemo(lines)))
 	for err == nil {
 		_, err = d.Token()
 	}

@@ -1,5 +1,4 @@
-// Package docs checks that the links and paths in the repository's documentation and sources resolve.
-package docs
+package main
 
 import (
 	"errors"

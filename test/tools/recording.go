@@ -1,19 +1,17 @@
-// Command recording reads the output of `holdfast demo` from stdin and writes an animated SVG that needs no scripts
-// or embedded fonts. Run it with make demo-svg.
 package main
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"html"
 	"io"
-	"os"
 	"strings"
 )
 
-// parts are the sections of the demo that are shown: a job that runs once, and a leader that is
+// demoParts are the sections of the demo that are shown: a job that runs once, and a leader that is
 // killed.
-var parts = []string{"1.", "4."}
+var demoParts = []string{"1.", "4."}
 
 const (
 	seconds = 30 // length of one loop of the animation
@@ -22,29 +20,15 @@ const (
 	width   = 820
 )
 
-func main() {
-	lines, err := read(os.Stdin)
-	if err == nil && len(lines) == 0 {
-		err = fmt.Errorf("nothing of the demo came on stdin: run `holdfast demo | recording`")
-	}
-	if err == nil {
-		_, err = io.WriteString(os.Stdout, draw(lines))
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "recording:", err)
-		os.Exit(1)
-	}
-}
-
-// read returns the lines of the parts that are shown.
-func read(r io.Reader) (lines []string, err error) {
+// readDemo returns the lines of the parts that are shown.
+func readDemo(r io.Reader) (lines []string, err error) {
 	shown := false
 	s := bufio.NewScanner(r)
 	for s.Scan() {
 		line := strings.TrimRight(s.Text(), " ")
 		if heading := line != "" && !strings.HasPrefix(line, " "); heading {
 			shown = false
-			for _, p := range parts {
+			for _, p := range demoParts {
 				shown = shown || strings.HasPrefix(line, p)
 			}
 			line = strings.TrimSpace(strings.TrimPrefix(line, strings.SplitAfter(line, ".")[0]))
@@ -57,7 +41,7 @@ func read(r io.Reader) (lines []string, err error) {
 }
 
 // draw makes the lines appear one by one and stay until the end. With reduced motion, all are visible at once.
-func draw(lines []string) string {
+func drawDemo(lines []string) string {
 	var styles, texts strings.Builder
 	for i, line := range lines {
 		at := 100 * float64(i) / float64(len(lines)) * (seconds - rest) / seconds
@@ -80,4 +64,16 @@ func draw(lines []string) string {
 <rect width="%[1]d" height="%[2]d" rx="8" fill="#0d1117"/>
 %[4]s</svg>
 `, width, h, styles.String(), texts.String())
+}
+
+// recording returns an animated SVG of the output of `holdfast demo`. It needs no scripts or embedded fonts.
+func recording(demo io.Reader) (string, error) {
+	lines, err := readDemo(demo)
+	if err != nil {
+		return "", err
+	}
+	if len(lines) == 0 {
+		return "", errors.New("nothing of the demo came on stdin: run `holdfast demo | tools recording`")
+	}
+	return drawDemo(lines), nil
 }
