@@ -31,7 +31,7 @@ func TestOpenRequestsNoMaintenanceNotifications(t *testing.T) {
 	t.Parallel()
 	p := faultproxy.New(t, redistest.For(t).Addr())
 	requests := p.Add(faultproxy.Rule{Match: func(cmd []string) bool { return len(cmd) > 1 && cmd[1] == "maint_notifications" }})
-	c := open(t, "redis://"+p.Addr())
+	c := clienttest.Open(t, "redis://"+p.Addr())
 	require.NoError(t, c.Ping(t.Context()))
 	require.Zero(t, requests.Hits())
 
@@ -48,7 +48,7 @@ func TestSentinelsRefusalNamesItsOwnPassword(t *testing.T) {
 	require.NoError(t, s.Server().Client(t).Do(t.Context(), "acl", "setuser", "default", ">"+password).Err())
 	url := "redis+sentinel://" + s.SentinelAddr() + "?master=" + s.MasterName()
 	for _, query := range []string{"", "&sentinel_password=wrong"} {
-		c := open(t, url+query)
+		c := clienttest.Open(t, url+query)
 		_, lockErr := c.Lock("name").TryLock(t.Context())
 		for _, err := range []error{lockErr, c.Ping(t.Context())} {
 			require.ErrorIs(t, err, holdfast.ErrDenied)

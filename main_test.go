@@ -7,8 +7,6 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -26,15 +24,3 @@ func exists(t testing.TB, rdb *redis.Client, key string) bool {
 	require.NoError(t, err)
 	return n == 1
 }
-
-// open returns a client for a URL with clienttest.Options. It is closed when the test ends.
-func open(t testing.TB, url string, opts ...holdfast.Option) *holdfast.Client {
-	t.Helper()
-	c, err := holdfast.Open(url, clienttest.Options(opts...)...)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	return c
-}
-
-// noTimeouts keeps go-redis from failing or repeating a command whose reply is slow.
-func noTimeouts(o *redis.Options) { o.ReadTimeout, o.WriteTimeout = redistest.Hang, redistest.Hang }

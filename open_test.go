@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -49,7 +50,7 @@ func TestOpenAcceptsAllURLForms(t *testing.T) {
 		"dead seed":         "redis+cluster://" + dead + "," + hosts,
 	} {
 		t.Run(desc, func(t *testing.T) {
-			a, b := open(t, url, holdfast.WithPrefix("app:")), open(t, url, holdfast.WithPrefix("app:"))
+			a, b := clienttest.Open(t, url, holdfast.WithPrefix("app:")), clienttest.Open(t, url, holdfast.WithPrefix("app:"))
 			h, err := a.Lock(desc).Lock(t.Context(), holdfast.Wait(redistest.Hang))
 			require.NoError(t, err)
 			_, err = b.Lock(desc).TryLock(t.Context())
@@ -66,7 +67,7 @@ func TestOpenAcceptsAllURLForms(t *testing.T) {
 func TestOpenUsesDatabaseOfURL(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
-	c := open(t, srv.URL()[:len(srv.URL())-1]+"5", holdfast.WithPrefix("app:"))
+	c := clienttest.Open(t, srv.URL()[:len(srv.URL())-1]+"5", holdfast.WithPrefix("app:"))
 	h, err := c.Lock("a").Lock(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, "a", h.Name())
@@ -81,7 +82,7 @@ func TestOpenDoesNotDropDatabaseOfCluster(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
 	cluster := redistest.StartCluster(t, 1)
-	c := open(t, "redis+cluster://"+cluster.Addrs()[0]+"/3")
+	c := clienttest.Open(t, "redis+cluster://"+cluster.Addrs()[0]+"/3")
 	ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
 	defer cancel()
 	_, err := c.Lock("a").Lock(ctx)
@@ -111,7 +112,7 @@ func TestOpenUsesTLSByScheme(t *testing.T) {
 						conn.Close()
 					}
 				}()
-				c := open(t, fmt.Sprintf(url, l.Addr()))
+				c := clienttest.Open(t, fmt.Sprintf(url, l.Addr()))
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 				pinged := make(chan error, 1)
@@ -141,7 +142,7 @@ func TestWrongSchemeIsExplained(t *testing.T) {
 		for _, form := range []string{"%s://%s", "%s+cluster://%s", "%s+sentinel://%s?master=m"} {
 			t.Run(desc+" "+fmt.Sprintf(form, c.scheme, "host"), func(t *testing.T) {
 				t.Parallel()
-				client := open(t, fmt.Sprintf(form, c.scheme, c.addr))
+				client := clienttest.Open(t, fmt.Sprintf(form, c.scheme, c.addr))
 				ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
 				defer cancel()
 				_, lockErr := client.Lock("a").Lock(ctx)
@@ -260,7 +261,7 @@ func FuzzOpen(f *testing.F) {
 
 func TestLabelNamesTheConnections(t *testing.T) {
 	t.Parallel()
-	c := open(t, redistest.For(t).URL(), holdfast.WithLabel("orders-7f9c"))
+	c := clienttest.Open(t, redistest.For(t).URL(), holdfast.WithLabel("orders-7f9c"))
 	require.NoError(t, c.Ping(t.Context()))
 	require.Contains(t, redistest.For(t).Client(t).ClientList(t.Context()).Val(), " name=orders-7f9c ")
 	for _, bad := range []string{"", "a:b", "a/b", "a b", "done.a", strings.Repeat("a", 101)} {

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// Crowds, kills and outages are tested in fake time, in integration/simulation/scenarios.
+// Crowds, kills and outages are tested in fake time, in integration/simulation/primitives.
 
 func TestEnsureLoadsLocksLoadsAndCreates(t *testing.T) {
 	t.Parallel()

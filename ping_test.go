@@ -140,7 +140,7 @@ func TestPingWaitsForReplicas(t *testing.T) {
 	requireFails(t, clienttest.New(t, s.Client(t), holdfast.WithReplicas(1, 10*time.Millisecond)), "replicas", holdfast.ErrNotReplicated, "0 of 1")
 
 	s.StartReplica(t)
-	require.NoError(t, clienttest.New(t, s.Client(t, noTimeouts), holdfast.WithReplicas(1, redistest.Hang/2)).Ping(t.Context()))
+	require.NoError(t, clienttest.New(t, s.Client(t, clienttest.NoTimeouts), holdfast.WithReplicas(1, redistest.Hang/2)).Ping(t.Context()))
 	require.Equal(t, holdfast.CheckWarning, diagnose(t, clienttest.New(t, s.Client(t)))["replicas"].Status)
 }
 

@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// Concurrent copies, lost replies and outages are tested in fake time, in integration/simulation/scenarios.
+// Concurrent copies, lost replies and outages are tested in fake time, in integration/simulation/primitives.
 
 const key = "Idempotency-Key: k"
 

@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// The timers of a hub are tested in fake time, in integration/simulation/timing/client.
+// The timers of a hub are tested in fake time, in integration/simulation/primitives.
 
 // fixture is a hub, with a separate connection through which the test inspects the server.
 type fixture struct {

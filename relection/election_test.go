@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-go/holdfast/relection"
 )
 
-// The timing of elections is tested in fake time, in integration/simulation/timing/client.
+// The timing of elections is tested in fake time, in integration/simulation/primitives.
 
 // watch runs Watch until the test ends, and returns a function that blocks for its next state, as a string.
 func watch(t *testing.T, e *relection.Election) (next func() string) {

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/rgroup"
 )
 
-// The timing of joins, kills and pauses is tested in fake time, in integration/simulation/scenarios.
+// The timing of joins, kills and pauses is tested in fake time, in integration/simulation/primitives.
 
 // start runs a member whose function reports each shard, and returns when its context is canceled.
 func start(ctx context.Context, g *rgroup.Group, shards ...string) (started <-chan string, result <-chan error) {

@@ -13,9 +13,9 @@ export GOWORK=off
 go get -modfile "$tmp/go.mod" github.com/redis/go-redis/v9@latest
 go list -modfile "$tmp/go.mod" -m github.com/redis/go-redis/v9
 go test -modfile "$tmp/go.mod" -race=false -count=1 -timeout 10m "$@" \
-  . ./internal/dial ./internal/numbered ./internal/transport ./pubsub ./test/faults
+  . ./internal/dial ./internal/numbered ./internal/transport ./pubsub ./test/primitives
 
 # Counting the runs of a command depends on how go-redis resends it, which only the simulation shows for a cluster client.
 sed -E "s#(^[[:space:]]+|=> )\.#\1$PWD#" go.work >"$tmp/go.work"
 go work edit -replace="github.com/redis/go-redis/v9=$(go list -modfile "$tmp/go.mod" -m -f '{{.Path}}@{{.Version}}' github.com/redis/go-redis/v9)" "$tmp/go.work"
-GOWORK=$tmp/go.work go test -race=false -count=1 -timeout 10m "$@" ./integration/simulation/timing/permits
+GOWORK=$tmp/go.work go test -race=false -count=1 -timeout 10m "$@" ./integration/simulation/primitives

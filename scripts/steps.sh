@@ -4,14 +4,14 @@
 #
 # The caller is in the repository's root, and sets title, and limit: the seconds after which a hung step is stopped.
 
-export CI=true GOWORK="$PWD/go.work" # with CI=true, a missing program fails its test
+export CI=true GOWORK="$PWD/go.work"
 source scripts/goflags.sh
 
 # scripts/programs.sh installs these servers.
 redis8=$PWD/.cache/servers/redis-8.8.0/bin/redis-server
 valkey9=$PWD/.cache/servers/valkey-9.1.0/bin/valkey-server
 # The tests of replicas and failovers. They need Redis 8: the WAIT of Redis 7.0 covers more writes, and so hides faults.
-failover_packages="./integration/trials ./test/faults ./internal/transport ./relection ./rquota"
+failover_packages="./integration/trials ./test/primitives ./internal/transport ./relection ./rquota"
 # The command for long tests in fake time, which the race detector would make seven times slower.
 simulate=(go test -race=false -count=1 -timeout 30m)
 

@@ -8,14 +8,12 @@
 #   scripts/test.sh --setup           only install what is missing
 #
 #   PKGS                    packages to test (all but ./integration/... and ./test/bench/...;
-#                           of the simulation, its scenarios, tests of time and fixed histories)
+#                           of the simulation, its primitives and fixed histories)
 #   P                       test binaries at a time (three for two processors:
 #                           most tests wait more than they compute)
 #   TIMEOUT                 limit for one package (20m)
 #   HOLDFAST_REDIS_SERVER   server to use instead of redis-server or
 #                           valkey-server from PATH
-#   HOLDFAST_WITHOUT_REDISSON=1   skip the tests against a real Redisson, which need a
-#                           JDK and Maven
 #   HOLDFAST_REDISSON=newest      test only the newest Redisson; also pass -skip OldestVersion
 #   HOLDFAST_TEST_SERVERS   servers for the version tests, separated as in PATH,
 #                           instead of those that scripts/programs.sh installs
@@ -142,7 +140,7 @@ if tests 'suites|trials' && [ -z "${HOLDFAST_TEST_SERVERS:-}" ]; then install se
 if tests suites; then install others; fi
 if tests observability; then install viewers; fi
 if tests databases; then install databases; fi
-if tests redisson && [ "${HOLDFAST_WITHOUT_REDISSON:-}" != 1 ]; then
+if tests redisson; then
   # Fetch now, so that a slow registry can't fail a test. If something is missing,
   # the script prints it and the tests in integration/redisson fail.
   scripts/redisson.sh >/dev/null || echo "NOT READY: SIDE BY SIDE WITH REDISSON"
@@ -164,7 +162,7 @@ source scripts/goflags.sh
 echo "build and test with the race detector"
 # Start the slowest packages first, so that they do not finish long after the rest.
 # go test starts packages in the order of its arguments.
-longest='/(test/faults|integration/(suites|simulation|simulation/scenarios))$'
+longest='/(primitives|integration/(suites|simulation))$'
 long='/(examples|cmd/holdfast|integration/(redisson|trials))$'
 # These are too slow with the race detector, so a pattern doesn't select them. See make load and make liveness.
 for slow in simulation/load simulation/liveness; do
@@ -183,13 +181,12 @@ fi
 status=0 # a failure doesn't hide the results of the later runs
 go test -count=1 -timeout "${TIMEOUT:-20m}" -p "$P" "${pkgs[@]}" "$@" || status=$?
 if [ -n "$histories" ]; then
-  echo "the simulation's scenarios and tests of time, without the race detector"
-  go test -race=false -count=1 -timeout "${TIMEOUT:-20m}" ./integration/simulation/{scenarios,timing/...,bubble,link,server} "$@" || status=$?
+  echo "the primitives in fake time, without the race detector"
+  go test -race=false -count=1 -timeout "${TIMEOUT:-20m}" ./integration/simulation/{primitives,bubble,link,server} "$@" || status=$?
   echo "some histories, with the race detector"
   go test -count=1 -timeout "${TIMEOUT:-20m}" ./integration/simulation -run '^TestFixedHistories$' "$@" || status=$?
 fi
 if [ "${CI:-}" != true ] && [ -n "$histories" ]; then
   echo "NOT RUN: MODULE INTEGRATION AND THE LONG SIMULATIONS: RUN make verify"
 fi
-[ "$status" = 0 ] || exit "$status"
-[ -z "$absent" ] || [ "${CI:-}" != true ]
+exit "$status"

@@ -26,7 +26,7 @@ func start(t *testing.T, kind topology.Kind) (*topology.Topology, scenario.Place
 
 // everywhere runs the lock tests on every topology (make verify). Topologies differ only in how keys are routed,
 // and only on a cluster does that depend on the kind of lock. Elsewhere the plain lock therefore represents all kinds,
-// which their own packages and test/faults cover on a single server.
+// which their own packages and test/primitives cover on a single server.
 var everywhere = os.Getenv("HOLDFAST_EVERYWHERE") == "1"
 
 func locksOn(kind topology.Kind) []scenario.Lock {

@@ -36,3 +36,15 @@ func Connect(tb testing.TB, opts ...holdfast.Option) *holdfast.Client {
 	tb.Helper()
 	return New(tb, redistest.For(tb).Client(tb), opts...)
 }
+
+// Open is New for a URL.
+func Open(tb testing.TB, url string, opts ...holdfast.Option) *holdfast.Client {
+	tb.Helper()
+	c, err := holdfast.Open(url, Options(opts...)...)
+	require.NoError(tb, err)
+	tb.Cleanup(func() { require.NoError(tb, c.Close()) })
+	return c
+}
+
+// NoTimeouts keeps go-redis from failing or repeating a command whose reply is slow.
+func NoTimeouts(o *redis.Options) { o.ReadTimeout, o.WriteTimeout = redistest.Hang, redistest.Hang }

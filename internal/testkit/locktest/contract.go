@@ -1,5 +1,5 @@
 // Package locktest is the contract suite that every kind of lock must pass. It asserts on state and order, so it
-// runs on any server. The timed part of the contract is in integration/simulation/timing/locks. Only tests import it.
+// runs on any server. The timed part of the contract is in integration/simulation/primitives. Only tests import it.
 package locktest
 
 import (

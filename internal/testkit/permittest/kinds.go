@@ -1,5 +1,5 @@
 // Package permittest gives latches, rate limiters and semaphores one interface, for their contract suite. The suite
-// checks state and order in test/permits, and time in integration/simulation/timing/permits. Only tests import it.
+// checks state and order in test/primitives, and time in integration/simulation/primitives. Only tests import it.
 package permittest
 
 import (

@@ -1,0 +1,111 @@
+package primitives
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/holdfasthttp"
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+)
+
+func TestWaitingDuplicatesGetTheResultAtOnce(t *testing.T) {
+	t.Parallel()
+	const trip = 10 * time.Millisecond
+	for _, c := range []struct {
+		processes, failures int
+		work                time.Duration
+	}{{1, 0, 0}, {1, 0, time.Second}, {4, 2, 100 * time.Millisecond}, {20, 0, 0}, {20, 0, time.Second}} {
+		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
+			playSerially(t, func(s scene) {
+				var wg sync.WaitGroup
+				var runs, failures atomic.Int64
+				var finished atomic.Pointer[time.Time]
+				broken := errors.New("broken")
+				fn := func(ctx context.Context) ([]byte, error) {
+					time.Sleep(c.work)
+					if runs.Add(1) <= int64(c.failures) {
+						return nil, broken
+					}
+					finished.Store(new(time.Now()))
+					return []byte("done"), ctx.Err()
+				}
+				for range c.processes {
+					client := s.Process(trip)[0]
+					for range 200 / c.processes {
+						wg.Go(func() {
+							result, err := client.Idempotent(s.Ctx, "job", time.Hour, fn, holdfast.Wait(2*time.Second))
+							if err != nil {
+								failures.Add(1)
+							} else if assert.Equal(s, "done", string(result.Value)) {
+								clear(result.Value) // each caller has its own copy
+							}
+						})
+					}
+				}
+				wg.Wait()
+				took := time.Since(*finished.Load())
+				s.Log("the last caller returned", took, "after the function")
+				require.EqualValues(s, c.failures, failures.Load())
+				require.EqualValues(s, c.failures+1, runs.Load())
+				require.LessOrEqual(s, took, 10*trip)
+			})
+		})
+	}
+}
+
+func TestDuplicateTakesOverAfterGoexit(t *testing.T) {
+	play(t, func(s scene) {
+		c := s.client("a")
+		go func() {
+			_, _ = c.Idempotent(s.Ctx, "job", time.Hour, func(context.Context) ([]byte, error) {
+				time.Sleep(2 * bubble.Moment)
+				runtime.Goexit()
+				return nil, nil
+			}, holdfast.Wait(time.Second))
+		}()
+		time.Sleep(bubble.Moment)
+		result, err := c.Idempotent(s.Ctx, "job", time.Hour, func(context.Context) ([]byte, error) { return []byte("second"), nil }, holdfast.Wait(time.Second))
+		require.NoError(s, err)
+		require.Equal(s, holdfast.Result{Value: []byte("second")}, result)
+		require.Empty(s, c.Holds())
+	})
+}
+
+func TestResponseOutlivesThatOfAnotherResourceWithItsKey(t *testing.T) {
+	play(t, func(s scene) {
+		once, err := holdfasthttp.Idempotency(s.client("a"), holdfasthttp.IdempotencyConfig{
+			Caller: func(*http.Request) string { return "alice" }, Keep: time.Minute,
+		})
+		require.NoError(s, err)
+		var o orders
+		post := func(prefix string) *httptest.ResponseRecorder {
+			r, w := httptest.NewRequestWithContext(s.Ctx, http.MethodPost, prefix+"/create", nil), httptest.NewRecorder()
+			r.Header.Set("Idempotency-Key", "k")
+			http.StripPrefix(prefix, once(&o)).ServeHTTP(w, r)
+			return w
+		}
+		require.Equal(s, "order 1", post("/payments").Body.String())
+		time.Sleep(59 * time.Second)
+		o.during = func() {
+			o.during = nil
+			time.Sleep(2 * time.Second) // the payment's response expires
+			assert.Equal(s, http.StatusConflict, post("/refunds").Code)
+		}
+		require.Equal(s, "order 2", post("/refunds").Body.String())
+		require.Equal(s, "order 2", post("/refunds").Body.String())
+		require.Equal(s, "order 3", post("/payments").Body.String())
+		require.Equal(s, "order 2", post("/refunds").Body.String())
+	})
+}

@@ -1,0 +1,214 @@
+package primitives
+
+import (
+	"context"
+	"log/slog"
+	"math"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/rlimiter"
+	"github.com/holdfast-go/holdfast/rquota"
+)
+
+type namedCall func(ctx context.Context, c *holdfast.Client, name string) error
+
+func lockAndUnlock(ctx context.Context, c *holdfast.Client, name string) error {
+	h, err := c.Lock(name).Lock(ctx)
+	if err != nil {
+		return err
+	}
+	return h.Unlock(context.WithoutCancel(ctx))
+}
+
+func readUsage(ctx context.Context, c *holdfast.Client, name string) error {
+	return bubble.ErrOf(c.Quota(name, rquota.Rate("r", 1, time.Hour)).Usage(ctx))
+}
+
+// offer makes calls on new names at even intervals, and blocks until all have returned.
+func (s scene) offer(perSecond int, length, deadline time.Duration, call func(ctx context.Context, name string)) {
+	var calls sync.WaitGroup
+	for start := time.Now(); time.Since(start) < length; time.Sleep(time.Second / time.Duration(perSecond)) {
+		name := strconv.FormatInt(time.Now().UnixNano(), 36)
+		calls.Go(func() {
+			ctx, cancel := context.WithTimeout(s.Ctx, deadline)
+			defer cancel()
+			call(ctx, name)
+		})
+	}
+	calls.Wait()
+}
+
+// The callers give up before their own commands fail, or before those are sent.
+func TestDeadlineErrorsSayThatRedisHangs(t *testing.T) {
+	playEach(t, 1, map[string]namedCall{
+		"lock":  lockAndUnlock,
+		"usage": readUsage,
+		"is locked": func(ctx context.Context, c *holdfast.Client, name string) error {
+			return bubble.ErrOf(c.Lock(name).IsLocked(ctx))
+		},
+		"permit": func(ctx context.Context, c *holdfast.Client, name string) error {
+			return bubble.ErrOf(c.ExpirableSemaphore(name).WithLimit(1).Acquire(ctx))
+		},
+		"latch": func(ctx context.Context, c *holdfast.Client, name string) error { return c.Latch(name).Await(ctx) },
+		"set count": func(ctx context.Context, c *holdfast.Client, name string) error {
+			return bubble.ErrOf(c.Latch(name).TrySetCount(ctx, 1))
+		},
+		"limiter": func(ctx context.Context, c *holdfast.Client, name string) error {
+			return bubble.ErrOf(c.RateLimiter("shared", rlimiter.Default(rlimiter.Overall, 1, time.Hour)).Allow(ctx, 1))
+		},
+	}, func(s scene, call namedCall) {
+		c := s.party()
+		s.Servers[0].Stall(15 * time.Second)
+		s.offer(20, 2*time.Second, 5*time.Second, func(ctx context.Context, name string) {
+			assert.ErrorIs(s, call(ctx, c.Client, name), holdfast.ErrUnavailable)
+		})
+		s.offer(20, 2*time.Second, 500*time.Millisecond, func(ctx context.Context, name string) {
+			err := call(ctx, c.Client, name)
+			assert.ErrorIs(s, err, holdfast.ErrUnavailable)
+			assert.ErrorIs(s, err, context.DeadlineExceeded)
+		})
+	})
+}
+
+func TestDeadlineErrorsOfAnOverloadDoNotBlameRedis(t *testing.T) {
+	play(t, func(s scene) {
+		s.Servers[0].SetScriptTime(500 * time.Microsecond)
+		c := s.Connect()
+		var failed atomic.Int64
+		s.offer(2000, 2*time.Second, 200*time.Millisecond, func(ctx context.Context, name string) {
+			if err := lockAndUnlock(ctx, c, name); err != nil {
+				failed.Add(1)
+				assert.NotErrorIs(s, err, holdfast.ErrUnavailable)
+			}
+		})
+		require.Positive(s, failed.Load())
+	})
+}
+
+func TestSlowReplicaWithinItsTimeoutFailsNoCall(t *testing.T) {
+	play(t, func(s scene) {
+		s.Servers[0].AddReplica(600 * time.Millisecond)
+		c := s.Connect(holdfast.WithReplicas(1, time.Second))
+		s.offer(300, 8*time.Second, time.Second, func(ctx context.Context, name string) {
+			quick, cancel := context.WithTimeout(ctx, bubble.Moment)
+			defer cancel()
+			assert.NoError(s, readUsage(quick, c, name+"q"))
+			assert.NoError(s, lockAndUnlock(ctx, c, name))
+		})
+	})
+}
+
+// The acquisitions use up the limit in flight.
+func TestDeadReplicaDoesNotDelayReads(t *testing.T) {
+	play(t, func(s scene) {
+		s.Servers[0].SetScriptTime(time.Microsecond)
+		s.Servers[0].AddReplica(time.Millisecond).CutOff()
+		c := s.Connect(holdfast.WithReplicas(1, 2*time.Second))
+		s.offer(600, 3*time.Second, time.Minute, func(ctx context.Context, name string) {
+			quick, cancel := context.WithTimeout(ctx, bubble.Moment)
+			defer cancel()
+			assert.NoError(s, readUsage(quick, c, name+"q"))
+			assert.ErrorIs(s, lockAndUnlock(ctx, c, name), holdfast.ErrNotReplicated)
+		})
+	})
+}
+
+func TestLogAndHookSayWhenCallsAreHeldBack(t *testing.T) {
+	const slow, hung, over = "Redis is slower than the calls arrive", "Redis doesn't reply, so", "no longer held back"
+	playEach(t, 1, map[string]string{"slow": slow, "hung": hung}, func(s scene, want string) {
+		s.Servers[0].SetScriptTime(500 * time.Microsecond)
+		var heldBack atomic.Int64
+		c := s.party(holdfast.WithInstrumentation(holdfast.Instrumentation{HeldBack: func(calls int) { heldBack.Add(int64(calls)) }}))
+		call := func(ctx context.Context, name string) {
+			if err := lockAndUnlock(ctx, c.Client, name); ctx.Err() == nil {
+				assert.NoError(s, err)
+			}
+		}
+		s.offer(400, time.Second, 200*time.Millisecond, call)
+		require.Zero(s, heldBack.Load())
+
+		if want == hung {
+			s.Servers[0].Stall(3 * time.Second)
+		}
+		s.offer(2000, 2500*time.Millisecond, 200*time.Millisecond, call)
+		require.Equal(s, 1, c.logged(want))
+		require.Equal(s, 1, c.logged("held back"))
+
+		time.Sleep(15 * time.Second)
+		require.Equal(s, 1, c.logged(over))
+		require.Greater(s, heldBack.Load(), int64(2000))
+		require.Equal(s, 1, c.logged(slog.Int64("calls", heldBack.Load()).String()))
+	})
+}
+
+// Once connections are refused, commands fail at once and nothing is queued.
+func TestLogSaysThatCallsAreNoLongerHeldBackOnlyAfterAReply(t *testing.T) {
+	const over = "no longer held back"
+	play(t, func(s scene) {
+		c := s.party()
+		s.Servers[0].Stall(4 * time.Second)
+		s.offer(500, 3*time.Second, 200*time.Millisecond, func(ctx context.Context, name string) {
+			assert.Error(s, lockAndUnlock(ctx, c.Client, name))
+		})
+		c.disconnect()
+		time.Sleep(time.Minute)
+		require.Equal(s, 1, c.logged("Redis doesn't reply, so"))
+		require.Zero(s, c.logged(over))
+
+		c.reconnect()
+		require.NoError(s, lockAndUnlock(s.Ctx, c.Client, "n"))
+		require.Equal(s, 1, c.logged(over))
+	})
+}
+
+func TestSheddingCanBeTurnedOff(t *testing.T) {
+	play(t, func(s scene) {
+		s.Servers[0].SetScriptTime(500 * time.Microsecond)
+		servedWith := func(opts ...holdfast.Option) int64 {
+			defer time.Sleep(time.Minute)
+			c := s.Connect(opts...)
+			var served atomic.Int64
+			s.offer(2000, 4*time.Second, 200*time.Millisecond, func(ctx context.Context, name string) {
+				if lockAndUnlock(ctx, c, name) == nil {
+					served.Add(1)
+				}
+			})
+			return served.Load()
+		}
+		off, on := servedWith(holdfast.WithLoadSheddingAbove(math.MaxInt)), servedWith()
+		s.Log(off, on)
+		require.Less(s, off, on/2, "after the first moments, 1,000 calls in flight take too long")
+	})
+}
+
+func TestDiagnoseWarnsOfOthersSlowCommands(t *testing.T) {
+	play(t, func(s scene) {
+		c := s.Connect()
+		status := func() holdfast.CheckStatus {
+			checks, err := c.Diagnose(s.Ctx)
+			require.NoError(s, err)
+			return checks[len(checks)-1].Status
+		}
+		require.Equal(s, holdfast.CheckOK, status())
+
+		ctx, cancel := context.WithCancel(s.Ctx)
+		var other sync.WaitGroup
+		defer other.Wait()
+		defer cancel()
+		other.Go(func() {
+			for i := 0; ctx.Err() == nil; i++ {
+				time.Sleep(time.Until(s.Servers[0].Stall(time.Duration(30+40*(i%4))*time.Millisecond)) + bubble.RoundTrip/2)
+			}
+		})
+		require.Equal(s, holdfast.CheckWarning, status())
+	})
+}

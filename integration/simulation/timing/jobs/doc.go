@@ -1,2 +1,0 @@
-// Package jobs tests schedule.Run in fake time.
-package jobs

@@ -1,0 +1,139 @@
+package primitives
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+)
+
+// A cluster that allows reads while it is down starts a script, and fails its first write with a plain ERR.
+func TestClusterThatIsDownButReadableIsAnOutage(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	ctx := t.Context()
+	cluster := redistest.StartCluster(t, 1, "--cluster-allow-reads-when-down", "yes")
+	admin := cluster.Nodes()[0].Client(t)
+	var log redistest.Diary
+	patient := newClient(t, cluster.Client(t),
+		holdfast.WithLogger(slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))))
+	hasty := newClient(t, cluster.Client(t), holdfast.WithCommandTimeout(500*time.Millisecond))
+	held, err := patient.Lock("held").Lock(ctx)
+	require.NoError(t, err)
+
+	spare := keys.Slot("spare")
+	require.NoError(t, admin.ClusterDelSlots(ctx, spare).Err())
+	eventually(t, "the cluster is down", func() bool { return strings.Contains(admin.ClusterInfo(ctx).Val(), "cluster_state:fail") })
+	for _, name := range []string{"free", "held"} { // a node that is cut off can't know that a lock is still held
+		_, err = hasty.Lock(name).TryLock(ctx)
+		require.ErrorIs(t, err, holdfast.ErrUnavailable, name)
+		require.NotErrorIs(t, err, holdfast.ErrDenied, name)
+	}
+
+	waiter := async(func() (*holdfast.Hold, error) { return patient.Lock("wanted").Lock(ctx) })
+	eventually(t, "the waiter is refused", func() bool { return strings.Contains(log.String(), "the cluster is down") })
+	require.NoError(t, admin.ClusterAddSlots(ctx, spare).Err())
+	got := redistest.Receive(t, waiter, "the waiter gets the lock")
+	require.NoError(t, got.err)
+	require.NoError(t, errors.Join(got.hold.Unlock(ctx), held.Unlock(ctx)))
+}
+
+// A cluster lists a primary without slots until somebody sends CLUSTER FORGET.
+func TestListingIgnoresADeadPrimaryWithoutSlots(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	cluster := redistest.StartCluster(t, 1)
+	empty, admin := redistest.Start(t, redistest.NodeArgs(redistest.Hang)...), cluster.Nodes()[0].Client(t)
+	id, err := empty.Client(t).Do(t.Context(), "cluster", "myid").Text()
+	require.NoError(t, err)
+	host, port, _ := strings.Cut(empty.Addr(), ":")
+	require.NoError(t, admin.ClusterMeet(t.Context(), host, port).Err())
+	eventually(t, "the cluster knows the node", func() bool { return strings.Contains(admin.ClusterNodes(t.Context()).Val(), id) })
+	empty.Kill()
+
+	c := newClient(t, cluster.Client(t))
+	require.NoError(t, c.Lock("name").Do(t.Context(), func(ctx context.Context) error {
+		var names []string
+		for info, err := range c.Locks(ctx, "*") {
+			require.NoError(t, err)
+			names = append(names, info.Name)
+		}
+		require.Equal(t, []string{"name"}, names)
+		return nil
+	}))
+}
+
+// The replica parameters of a URL apply to the caller's own commands, and never to those of holdfast.
+func TestOnlyTheCallersReadsGoToReplicas(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	ctx := t.Context()
+	cluster := redistest.StartCluster(t, 1)
+	primary := cluster.Nodes()[0]
+	replica := cluster.StartReplica(t, primary).Client(t)
+	require.NoError(t, primary.Client(t).Set(ctx, "own", 1, 0).Err())
+	url := "redis+cluster://" + primary.Addr() + "?"
+	replicaRan := func(command string) bool {
+		return strings.Contains(replica.Info(ctx, "commandstats").Val(), "cmdstat_"+command+":")
+	}
+	use := func(c *holdfast.Client) {
+		h, err := c.Lock("name").Lock(ctx)
+		require.NoError(t, err)
+		for range 20 {
+			locked, err := c.Lock("name").IsLocked(ctx)
+			require.NoError(t, err)
+			require.True(t, locked)
+		}
+		require.NoError(t, h.Unlock(ctx))
+	}
+	var last *holdfast.Client
+	for _, query := range []string{"route_by_latency=true&route_by_latency_tolerance=1s", "route_randomly=true", "read_only=true"} {
+		opened, err := holdfast.Open(url+query, clienttest.Options()...)
+		require.NoError(t, err)
+		use(opened)
+		require.NoError(t, opened.Close())
+
+		rdb, err := holdfast.Dial(url + query)
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, rdb.Close()) })
+		if strings.HasPrefix(query, "route_by_latency") { // in go-redis, its probes race with the setup of a node
+			options := rdb.(*redis.ClusterClient).Options()
+			require.True(t, options.RouteByLatency)
+			require.Equal(t, time.Second, options.RouteByLatencyTolerance)
+			continue
+		}
+		require.NoError(t, replica.ConfigResetStat(ctx).Err())
+		redistest.Eventually(t, func() bool {
+			rdb.(*redis.ClusterClient).ReloadState(ctx) // a new replica is listed only after a while
+			require.NoError(t, rdb.StrLen(ctx, "own").Err())
+			return replicaRan("strlen")
+		}, "%s: the caller's reads reach the replica", query)
+		last = newClient(t, rdb)
+		use(last)
+		for _, command := range []string{"hlen", "eval", "evalsha"} {
+			require.False(t, replicaRan(command), "%s: %s", query, command)
+		}
+	}
+
+	// The former primary would answer this client instead of redirecting it.
+	require.NoError(t, replica.Do(ctx, "cluster", "failover", "takeover").Err()) // a plain failover has a time limit
+	demoted := primary.Client(t)
+	redistest.Eventually(t, func() bool { return strings.Contains(demoted.Info(ctx, "replication").Val(), "role:slave") }, "the failover ends")
+	bound, cancel := context.WithTimeout(ctx, redistest.Hang)
+	defer cancel()
+	require.NoError(t, redistest.Retry(bound, func() error {
+		_, err := last.Lock("name").IsLocked(ctx)
+		return err
+	}))
+	require.True(t, replicaRan("hlen"), "the new primary has answered")
+}
