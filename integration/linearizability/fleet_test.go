@@ -22,12 +22,14 @@ import (
 const (
 	clients = 3   // processes, as far as the server knows
 	workers = 4   // goroutines of each
-	length  = 900 // of a history, in calls
+	length  = 900 // of a history, in calls that got a reply
 
 	// The number of names in use at a time, and of calls after which new names are used. The longer a name's history,
 	// the more orders of its open calls must be searched.
 	names    = 3
 	perNames = 60
+	// openWeight is for how many calls an open call counts. On a busy machine most calls time out.
+	openWeight = 6
 )
 
 // fleet makes clients whose links lose some of the replies.
@@ -63,14 +65,14 @@ type worker struct {
 // run runs all workers until the history is long enough.
 func run(t *testing.T, k history.Kind, does func(*worker)) *record {
 	t.Helper()
-	h, seed := &record{kind: k}, rand.Uint64()
+	h, seed := newRecord(t, k), rand.Uint64()
 	t.Logf("seed %d", seed)
 	var wg sync.WaitGroup
 	for i, c := range fleet(t, seed) {
 		for j := range workers {
 			w := &worker{T: t, record: h, Rand: rand.New(rand.NewPCG(seed, uint64(i*workers+j))), client: c}
 			wg.Go(func() {
-				for h.size() < length && !t.Failed() {
+				for h.answered.Load() < length && !t.Failed() {
 					does(w)
 				}
 			})
@@ -108,7 +110,8 @@ func nothingHeld(t *testing.T) {
 
 // name picks one of the names in use.
 func (w *worker) name() string {
-	return nameOf(w.T, w.size()/perNames*names+w.IntN(names))
+	calls := int(w.answered.Load() + openWeight*w.open.Load())
+	return nameOf(w.T, calls/perNames*names+w.IntN(names))
 }
 
 func nameOf(t *testing.T, i int) string { return fmt.Sprintf("%s-%d", t.Name(), i) }
@@ -180,7 +183,8 @@ func unanswered(err error) bool {
 // requireMeaningful fails if too little happened for the history to be meaningful.
 func requireMeaningful(t *testing.T, h *record, c history.Call) {
 	t.Helper()
-	done, refused, open := h.count(c, history.Done), h.count(c, history.Refused), h.count(c, history.Unknown)
+	ops := h.ops(t)
+	done, refused, open := count(ops, c, history.Done), count(ops, c, history.Refused), count(ops, c, history.Unknown)
 	counts := fmt.Sprintf("%s: %d granted, %d refused, %d open", c, done, refused, open)
 	t.Log(counts)
 	require.GreaterOrEqual(t, done, length/40, counts)

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
-	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,32 +15,46 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/history"
 )
 
-// record collects calls and their results. It is safe for concurrent use.
+// record is the history of one test. It is safe for concurrent use.
 type record struct {
-	kind history.Kind
-	mu   sync.Mutex
-	ops  []history.Op
+	kind           history.Kind
+	path           string
+	writer         *history.Writer
+	answered, open atomic.Int64 // calls so far
 }
 
-// size is the number of calls so far.
-func (h *record) size() int {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return len(h.ops)
+func newRecord(t *testing.T, kind history.Kind) *record {
+	t.Helper()
+	h := &record{kind: kind, path: filepath.Join(t.TempDir(), "history")}
+	var err error
+	h.writer, err = history.Create(h.path, 1)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, h.writer.Close()) })
+	return h
 }
 
 // add records a completed call.
 func (h *record) add(op history.Op, o history.Outcome) {
 	op.End, op.Outcome, op.Kind = history.Now(), o, h.kind
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	op.ID = int64(len(h.ops) + 1)
-	h.ops = append(h.ops, op)
+	h.writer.End(h.writer.Begin(op), op.Result)
+	if o == history.Unknown {
+		h.open.Add(1)
+	} else {
+		h.answered.Add(1)
+	}
+}
+
+// ops returns the calls so far.
+func (h *record) ops(t *testing.T) []history.Op {
+	t.Helper()
+	loaded, err := history.Load(h.path)
+	require.NoError(t, err)
+	return loaded.Ops
 }
 
 // count is the number of calls that had an outcome.
-func (h *record) count(c history.Call, o history.Outcome) (n int) {
-	for _, op := range h.ops {
+func count(ops []history.Op, c history.Call, o history.Outcome) (n int) {
+	for _, op := range ops {
 		if op.Call == c && op.Outcome == o {
 			n++
 		}
@@ -61,9 +75,9 @@ func (h *record) model(t *testing.T) porcupine.Model {
 // check searches for an order that explains the history.
 func (h *record) check(t *testing.T) {
 	t.Helper()
-	m := h.model(t)
-	result, info := porcupine.CheckOperationsVerbose(m, history.Exact(h.ops), searchLimit)
-	t.Logf("%d calls: %s", len(h.ops), result)
+	m, ops := h.model(t), h.ops(t)
+	result, info := porcupine.CheckOperationsVerbose(m, history.Exact(ops), searchLimit)
+	t.Logf("%d calls: %s", len(ops), result)
 	if result == porcupine.Ok {
 		return
 	}
@@ -73,12 +87,12 @@ func (h *record) check(t *testing.T) {
 }
 
 // names returns the names that were used.
-func (h *record) names() []string { return slices.Sorted(maps.Keys(h.byName())) }
+func (h *record) names(t *testing.T) []string { return slices.Sorted(maps.Keys(h.byName(t))) }
 
 // byName partitions a history by name. Names are independent.
-func (h *record) byName() map[string][]history.Op {
+func (h *record) byName(t *testing.T) map[string][]history.Op {
 	parts := make(map[string][]history.Op)
-	for _, op := range h.ops {
+	for _, op := range h.ops(t) {
 		parts[op.Name] = append(parts[op.Name], op)
 	}
 	return parts
@@ -96,7 +110,7 @@ func (h *record) rejectWithout(t *testing.T, c history.Call) {
 		}
 		return n
 	}
-	parts := slices.SortedFunc(maps.Values(h.byName()), func(a, b []history.Op) int { return cmp.Compare(open(a), open(b)) })
+	parts := slices.SortedFunc(maps.Values(h.byName(t)), func(a, b []history.Op) int { return cmp.Compare(open(a), open(b)) })
 	for _, part := range parts {
 		for i, op := range part {
 			if op.Call != c || op.Outcome != history.Done {

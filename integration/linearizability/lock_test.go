@@ -37,7 +37,7 @@ func TestFencedLock(t *testing.T) {
 func (h *record) acquireAll(t *testing.T, make func(name string) rlock.Locker) {
 	t.Helper()
 	ctx := holdfast.WithOwnerID(t.Context(), "last")
-	for _, name := range h.names() {
+	for _, name := range h.names(t) {
 		op := begin(history.Op{Name: name, Call: history.Acquire, Owner: "last"})
 		hold, err := make(name).TryLock(ctx)
 		require.NoError(t, err)

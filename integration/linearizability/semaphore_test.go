@@ -20,7 +20,7 @@ func TestSemaphore(t *testing.T) {
 	direct := connect(t)
 	h := run(t, history.Semaphore, (*worker).useSemaphore)
 	requireMeaningful(t, h, history.Acquire)
-	for _, name := range h.names() {
+	for _, name := range h.names(t) {
 		set, err := direct.Semaphore(name).Exists(t.Context())
 		require.NoError(t, err)
 		if !set {
