@@ -12,7 +12,7 @@ type Batch struct {
 	Target *Target
 	// Work, unless it is nil, returns what the batch would ask for now, if that is new work. See Client.WorkChanged.
 	Work func() throttle.Work
-	// Build returns at most limit operations, possibly none. Only their Verb, Args and Grants are used.
+	// Build returns at most limit operations, possibly none. Only their Verb, Args, Grants and RetriedWithin are used.
 	Build func(limit int) []Operation
 	// OnReplies is called once, with a reply for each operation.
 	OnReplies func([]Reply)
@@ -78,7 +78,7 @@ func (b Batch) build(limit int) []*pendingOp {
 	}
 	for i, op := range operations {
 		ops[i] = &pendingOp{canceled: true, Operation: Operation{
-			Target: b.Target, Verb: op.Verb, Args: op.Args, Grants: op.Grants, OnCancel: onCancel,
+			Target: b.Target, Verb: op.Verb, Args: op.Args, Grants: op.Grants, RetriedWithin: op.RetriedWithin, OnCancel: onCancel,
 			OnLateResult: func(reply Reply) {
 				replies[i] = reply
 				if missing--; missing == 0 {

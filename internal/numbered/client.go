@@ -78,6 +78,9 @@ type Operation struct {
 	// Essential means that it runs even if Redis is out of memory. That is for renewals and for what frees memory.
 	// Deliver implies it.
 	Essential bool
+	// RetriedWithin, if positive, is how soon the next operation on the key follows unless this one is granted. The record is
+	// kept until then. Otherwise a waiter would delete it between its polls.
+	RetriedWithin time.Duration
 	// OnCancel determines what happens if the caller stops waiting before the reply.
 	OnCancel OnCancel
 	// OnSend, if set, is called when the operation is put into a command. A Batch that it submits joins that

@@ -155,6 +155,9 @@ func (c *command) deliverResults(rec record, err error, roundTrip time.Duration)
 			}
 			c.queue.finish(reply, p)
 		case result.Word != late && result.Word != full:
+			if p.RetriedWithin > 0 && !result.grants() {
+				c.queue.retryAt = time.Now().Add(min(p.RetriedWithin, c.queue.client.recordTTL) + idleGrace)
+			}
 			c.queue.finish(Reply{Result: result, SentAt: c.sentAt}, p)
 		case c.maybeRan && passed(c.sentAt, c.queue.client.recordTTL): // an earlier attempt's record may have expired
 			c.queue.finish(Reply{Err: script.ErrNoReply, MaybeRan: true}, p)
@@ -182,7 +185,7 @@ func (c *command) keepRecord() {
 	if c.maybeRan {
 		keep = max(keep, c.queue.client.recordTTL)
 	}
-	c.queue.seq = c.seq
+	c.queue.seq, c.queue.retryAt = c.seq, time.Time{}
 	if until := time.Now().Add(keep); until.After(c.queue.keepUntil) {
 		c.queue.keepUntil = until
 	}

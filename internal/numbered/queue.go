@@ -64,6 +64,7 @@ type queue struct {
 	backoff      script.Backoff // before the next attempt
 	seq          uint64         // of the last command that may have run
 	keepUntil    time.Time      // until then a duplicate may arrive, and must find the record
+	retryAt      time.Time      // of a refused operation of the last command; see Operation.RetriedWithin
 	unreplicated []uint64       // the commands whose grants may still need an undo
 	batchSkipped bool           // the first batch needs another script than the last command had
 }

@@ -45,7 +45,7 @@ func (c *Client) forgetIdle() (idle []*queue, done bool) {
 	defer c.mu.Unlock()
 	now := time.Now()
 	for key, q := range c.queues {
-		if q.running || now.Before(q.keepUntil) {
+		if q.running || now.Before(q.keepUntil) || now.Before(q.retryAt) {
 			continue
 		}
 		delete(c.queues, key)

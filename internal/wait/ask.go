@@ -34,6 +34,9 @@ func (a *ask) build(limit int) []numbered.Operation {
 	if a.clients.Mode == "" {
 		return ops
 	}
+	if a.clients.Mode != sched.Take {
+		ops[0].RetriedWithin = a.queue.loop.Poll
+	}
 	return withClients(ops, &a.clients)
 }
 

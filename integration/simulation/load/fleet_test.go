@@ -81,6 +81,9 @@ func testCostOfAGrant(t *testing.T, f *clientFleet, h habit) {
 	if h.rest > 0 && u.waited/u.grants > 1 {
 		allowed++ // a wait of a few seconds also writes and removes a report, and no later call checks on the release's offer
 	}
+	if f.kind.family == limiterFamily {
+		allowed += fallbackAttempts(u.waited/elapsed.Seconds(), f.grantInterval())
+	}
 	share := u.grants * f.grantInterval().Seconds() / elapsed.Seconds()
 	t.Logf("a grant costs %.1f commands (%.1f allowed) and %.1f messages; %.0f clients wait; %.2f of what the work allows",
 		u.commands/u.grants, allowed, u.messages/u.grants, u.waited/elapsed.Seconds(), share)
@@ -89,6 +92,21 @@ func testCostOfAGrant(t *testing.T, f *clientFleet, h habit) {
 	if h.rest == 0 { // a release, its message and the next acquire take two round trips
 		assert.GreaterOrEqual(t, share, 0.9*f.work.Seconds()/(f.work+2*fleetTrip).Seconds(), "share of what the work allows")
 	}
+}
+
+// fallbackAttempts returns how many attempts the waiting clients of a limiter may add to their polls, for each grant. No release
+// announces a permit, so each makes one when the clients ahead of it would have used up their graces. Only the first 75 or so
+// come before their polls, however many clients wait.
+func fallbackAttempts(waiting float64, grantInterval time.Duration) (attempts float64) {
+	const poll = 4 * time.Second
+	if grantInterval < fleetGrace { // the queue moves faster, so an offer comes first
+		return 0
+	}
+	for place := 1; float64(place) < waiting; place++ {
+		pause := min(grantInterval+time.Duration(place)*fleetGrace, poll)
+		attempts += grantInterval.Seconds()/pause.Seconds() - grantInterval.Seconds()/poll.Seconds()
+	}
+	return attempts
 }
 
 func TestFleetIsServedInOrderOfArrival(t *testing.T) {

@@ -2,6 +2,7 @@ package primitives
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 
@@ -31,6 +32,30 @@ func TestReleaseWakesAWaiterAtOnce(t *testing.T) {
 		}
 		require.NoError(s, <-secondDone)
 		s.RequireElapsed(start, 0, 2+connecting, "the second waiter passed")
+	})
+}
+
+func TestWaiterDeletesItsRecordOnlyAfterItsWait(t *testing.T) {
+	withQueue := slices.DeleteFunc(slices.Clone(permittest.Kinds), func(k permittest.Kind) bool { return !k.HasPermits })
+	eachPermitKind(t, withQueue, func(s scene, k permittest.Kind) {
+		holder := k.Full(s, s.Connect(holdfast.WithLease(time.Hour)), name, 1)
+		p, c := s.ConnectVia()
+		deletions := p.Add(faultproxy.Rule{Match: s.sending("forget.lua")})
+		waiter := k.New(c, name, 1)
+		for i, end := range []func(giveUp context.CancelFunc){
+			func(giveUp context.CancelFunc) { giveUp() },
+			func(context.CancelFunc) { require.NoError(s, holder.Release(s.Ctx)) },
+		} {
+			ctx, giveUp := context.WithCancel(s.Ctx)
+			s.Cleanup(giveUp)
+			done := blocked(ctx, s, waiter.Wait)
+			time.Sleep(3 * poll)
+			require.EqualValues(s, i, deletions.Hits())
+			end(giveUp)
+			require.ErrorIs(s, <-done, ctx.Err())
+			time.Sleep(commandTimeout + time.Second)
+			require.EqualValues(s, i+1, deletions.Hits())
+		}
 	})
 }
 
