@@ -234,7 +234,7 @@ func TestReentry(t *testing.T) {
 func holder(t *testing.T, name string) (*exec.Cmd, <-chan struct{}) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), childEnv+"=hold "+server.Addr()+" "+name)
+	cmd.Env = append(os.Environ(), holderEnv+"="+server.Addr()+" "+name)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
 	require.NoError(t, err)

@@ -27,8 +27,8 @@ const (
 	// oldest is tested for what docs/redisson.md says works with it.
 	oldest = "3.17.7"
 
-	// without is set on machines that cannot run a JVM.
-	without = "HOLDFAST_WITHOUT_REDISSON"
+	// holderEnv makes this binary a process that holds a lock. It has the address and the name.
+	holderEnv = "HOLDFAST_REDISSON_HOLDER"
 
 	// watched is the lease of holds whose renewal or expiry a test waits for, on both sides.
 	watched = 12 * time.Second
@@ -44,12 +44,8 @@ var (
 )
 
 func TestMain(m *testing.M) {
-	if spec := os.Getenv(childEnv); spec != "" {
-		if err := child(spec); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
-		return
+	if addr, name, ok := strings.Cut(os.Getenv(holderEnv), " "); ok {
+		exitWith(hold(addr, name))
 	}
 	flag.Parse()
 	// The tests mostly sleep, so CPUs are not the limit.
@@ -58,18 +54,24 @@ func TestMain(m *testing.M) {
 	}
 	out, err := exec.Command("../../scripts/redisson.sh", newest, older, oldest).Output()
 	if err != nil {
-		fmt.Println("NOT RUN: SIDE BY SIDE WITH REDISSON: THE JAVA PEER CAN'T BE COMPILED HERE:", err)
+		fmt.Println("the Java peer can't be compiled here:", err)
 		if exit, ok := err.(*exec.ExitError); ok { //nolint:errorlint // straight from Output
 			fmt.Println(string(exit.Stderr))
 		}
-		if os.Getenv(without) == "1" {
-			return
-		}
-		fmt.Println("install a JDK 17 or newer and Maven, or set " + without + "=1 to do without")
+		fmt.Println("install a JDK 17 or newer and Maven")
 		os.Exit(1)
 	}
 	home = strings.TrimSpace(string(out))
 	os.Exit(run(m))
+}
+
+// exitWith ends a child process.
+func exitWith(err error) {
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+	os.Exit(0)
 }
 
 func run(m *testing.M) int {

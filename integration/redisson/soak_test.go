@@ -1,3 +1,5 @@
+//go:build verify
+
 package redisson_test
 
 import (
@@ -9,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"strconv"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -25,9 +26,8 @@ import (
 const (
 	// soakEnv is how long the mixed soak lasts: 10 s by default.
 	soakEnv = "HOLDFAST_REDISSON_SOAK"
-	// childEnv makes this binary a child process: either a soak worker (address, names, end) or a lock holder ("hold",
-	// address, name).
-	childEnv = "HOLDFAST_REDISSON_CHILD"
+	// soakerEnv makes this binary a Go process of the soak. It has the address, the base of the names, and the end.
+	soakerEnv = "HOLDFAST_REDISSON_SOAKER"
 
 	permits  = 3
 	soakRate = 50
@@ -128,9 +128,9 @@ func (t *soaker) visit(name string, r room, token int64, renewed bool) {
 	}
 	if renewed && t.long && rand.N(oneIn) == 0 {
 		t.count(t.kind, did{Long: 1})
-		pause(soakLong)
+		time.Sleep(soakLong)
 	}
-	pause(rand.N(3 * time.Millisecond))
+	time.Sleep(rand.N(3 * time.Millisecond))
 	if err := guard.Run(context.Background(), t.rdb, []string{key}, r.as, "leave", r.against, r.max, 0).Err(); err != nil {
 		t.violation("%v", err)
 	}
@@ -171,8 +171,6 @@ func (t *soaker) gate(round *int, until time.Time, set, countDown func(name stri
 	return nil
 }
 
-func pause(d time.Duration) { <-time.After(d) }
-
 // workersOf returns the number of workers per process. Java readers don't yield to writers, so more readers with
 // shorter pauses would starve the writers.
 func workersOf(kind string) int {
@@ -198,7 +196,7 @@ func (c *crew) run(kind string, once func(t *soaker) error) {
 		t := soaker{rdb: c.rdb, kind: kind, long: c.long}
 		for time.Now().Before(c.until) && len(t.Violations) == 0 {
 			if kind == "ReadLock" {
-				pause(rand.N(60 * time.Millisecond))
+				time.Sleep(rand.N(60 * time.Millisecond))
 			}
 			err := once(&t)
 			var lost unknown
@@ -348,7 +346,7 @@ func javaReleaseResult(f *redisson.Future) error {
 
 // javaWork is like goWork for one JVM.
 func javaWork(t *testing.T, rdb *redis.Client, j *redisson.JVM, base string, until time.Time) tally {
-	crew := crew{rdb: rdb, until: until, long: time.Until(until) > 4*soakLong} // real time: the length of the run
+	crew := crew{rdb: rdb, until: until, long: time.Until(until) > 4*soakLong}
 	run := func(kind string, once func(o *redisson.Owner, t *soaker) error) {
 		for i := range workersOf(kind) {
 			o := j.Owner(t, kind+strconv.Itoa(i))
@@ -363,6 +361,11 @@ func javaWork(t *testing.T, rdb *redis.Client, j *redisson.JVM, base string, unt
 			}
 			wait := rand.N(2000)
 			renewed := rand.N(2) == 0 // without a lease of its own
+			if kind == "MultiLock" && !renewed {
+				// Until Redisson has all members, their lease is twice the wait. After a short wait it may return true for
+				// members that have expired.
+				wait = 10000
+			}
 			var token int64
 			switch {
 			case kind == "FencedLock":
@@ -458,12 +461,14 @@ func javaWork(t *testing.T, rdb *redis.Client, j *redisson.JVM, base string, unt
 	return crew.wait()
 }
 
-// child is a Go process of the soak.
-func child(spec string) error {
-	if rest, ok := strings.CutPrefix(spec, "hold "); ok {
-		addr, name, _ := strings.Cut(rest, " ")
-		return hold(addr, name)
+func init() {
+	if spec := os.Getenv(soakerEnv); spec != "" {
+		exitWith(soakAsChild(spec))
 	}
+}
+
+// soakAsChild is a Go process of the soak.
+func soakAsChild(spec string) error {
 	var addr, base, until string
 	if _, err := fmt.Sscan(spec, &addr, &base, &until); err != nil {
 		return err
@@ -516,7 +521,7 @@ func TestSoak(t *testing.T) {
 		wg.Go(func() { tallies[i] = javaWork(t, rdb, j, base, until) })
 		wg.Go(func() {
 			cmd := exec.Command(os.Args[0])
-			cmd.Env = append(os.Environ(), childEnv+"="+own.Addr()+" "+base+" "+until.Format(time.RFC3339Nano))
+			cmd.Env = append(os.Environ(), soakerEnv+"="+own.Addr()+" "+base+" "+until.Format(time.RFC3339Nano))
 			cmd.Stderr = os.Stderr
 			out, err := cmd.Output()
 			if err == nil {
@@ -568,8 +573,8 @@ func TestSoak(t *testing.T) {
 	granted, err := rdb.Get(t.Context(), "guard:limiter").Int64()
 	require.NoError(t, err)
 	// Count the windows that started, plus the one already in progress.
-	require.LessOrEqual(t, granted, int64(soakRate)*int64(time.Since(began)/time.Second+2)) // real time: a slower run allows more
-	redistest.Eventually(t, func() bool {                                                   // the longest lease
+	require.LessOrEqual(t, granted, int64(soakRate)*int64(time.Since(began)/time.Second+2))
+	redistest.Eventually(t, func() bool { // the longest lease
 		n, err := rdb.Exists(t.Context(), base+"lock", base+"fair", base+"fenced", base+"rw", base+"m1", base+"m2").Result()
 		return err == nil && n == 0
 	}, "something is left locked")
