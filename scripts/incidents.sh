@@ -8,4 +8,4 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 source scripts/namespaces.sh
 # The tests mostly wait, and the race detector would slow the handshakes that they time.
-go test "${flags[@]}" -tags verify -race=false -parallel 4 ./integration/incidents "$@"
+go test "${flags[@]}" -race=false -parallel 4 ./integration/incidents "$@"

@@ -1,15 +1,13 @@
 # shellcheck shell=bash
 # Sourced by the scripts whose tests need network namespaces: root, user namespaces, or passwordless sudo. It installs what
-# they need, and sets flags to what go test needs for them. Elsewhere than on Linux it prints NOT RUN, and exits. That is a
-# failure, except in CI.
+# they need, and sets flags to what go test needs for them. Elsewhere than on Linux it fails.
 
 # links reports whether this user can create network links in a new namespace.
 links() { "$@" ip link add probe type veth 2>/dev/null; }
 
 if [ "$(uname)" != Linux ]; then
   echo "NOT RUN: TESTS WITH NETWORK NAMESPACES: THEY NEED LINUX"
-  [ "${CI:-}" = true ]
-  exit
+  exit 1
 fi
 PKGS=. scripts/test.sh --setup
 if ! command -v ip >/dev/null && command -v apt-get >/dev/null && [ "$(id -u)" = 0 ]; then
@@ -18,7 +16,7 @@ if ! command -v ip >/dev/null && command -v apt-get >/dev/null && [ "$(id -u)" =
 fi
 
 export GOWORK="$PWD/go.work"
-flags=(-v -count=1 -timeout 60m)
+flags=(-tags verify -v -count=1 -timeout 60m)
 if ! links unshare --net && ! links unshare --net --map-root-user && links sudo -n unshare --net; then
   flags+=(-exec "sudo -n -E")
 fi

@@ -9,8 +9,7 @@
 #   OUTAGES   number of outages (1). One covers every case once, in a little over a minute.
 #             More cover each case many times; 200 take about 15 minutes.
 #
-# Needs network namespaces: root, user namespaces, or passwordless sudo. If the tests can't run,
-# it prints NOT RUN. That is a failure, except in CI.
+# Needs network namespaces: root, user namespaces, or passwordless sudo.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

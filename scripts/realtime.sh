@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Finds tests that sleep or measure time outside a testing/synctest bubble; see "Tests" in CONTRIBUTING.md.
-# A file that uses synctest is trusted. Elsewhere, a line that needs real time ends with "// real time: REASON".
+# A file that uses synctest is trusted, and one with the build tag "verify" may use the wall clock. Elsewhere, a line that
+# needs real time ends with "// real time: REASON".
 #
 #   scripts/realtime.sh [path…]   default: the whole tree
 set -euo pipefail
@@ -9,12 +10,12 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 tests='_test\.go$|^internal/testkit/(clienttest|locktest|permittest|scripttest)/|^integration/internal/scenario/'
 # All tests of the first group run in a bubble. The subject of the second is real time.
 exempt='^(integration/simulation|internal/lock|internal/wait|test/compat/testdata/fleet)/'
-exempt+='|^(integration/(chaos|outages|incidents|containers)|test/bench)/'
-timed='time\.(Sleep|Since|Until)\(|time\.Now\(\)\.Sub\(|^[[:space:]]*<-time\.After\(|; <-time\.After\(|(require|assert)\.(Never|WithinDuration|WithinRange|Eventually)\('
+exempt+='|^(integration/chaos|test/bench)/'
+timed='time\.(Sleep|Since|Until)\(|time\.Now\(\)\.Sub\(|(^[[:space:]]*|[;{=] )<-time\.(After|Tick)\(|task\.Sleep\(|(require|assert)\.(Never|WithinDuration|WithinRange|Eventually)\('
 
 found=$(git ls-files --cached --others --exclude-standard --error-unmatch -- "${@:-.}" |
   while IFS= read -r file; do
-    if [[ $file =~ $tests && ! $file =~ $exempt && -f $file ]] && ! grep -q '"testing/synctest"' "$file"; then
+    if [[ $file =~ $tests && ! $file =~ $exempt && -f $file ]] && ! grep -qE '"testing/synctest"|^//go:build verify' "$file"; then
       grep -HnE "$timed" "$file" | grep -v '// real time: ' || true
     fi
   done)

@@ -5,7 +5,8 @@
 #   scripts/verify.sh [part…]
 #   scripts/verify.sh --list
 #
-#   CI_MINUTES   total time limit, to stop a hung step (240)
+#   CI_MINUTES     total time limit, to stop a hung step (240)
+#   LARGE_FLEETS   true runs the fleet tests of the part load with up to 500 clients
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -18,7 +19,7 @@ part_test() { step "test" scripts/test.sh; }
 
 part_failovers() {
   step "set-up" scripts/programs.sh servers
-  step "failovers on Redis 8" env HOLDFAST_REDIS_SERVER="$redis8" PKGS="$failover_packages" scripts/test.sh
+  step "failovers on Redis 8" env HOLDFAST_REDIS_SERVER="$redis8" PKGS="$failover_packages" scripts/test.sh -tags verify
 }
 
 part_topologies() {
@@ -33,7 +34,7 @@ part_integration() {
   step "integration" env PKGS="$packages ./test/bench/peers" scripts/test.sh
 }
 
-part_redisson() { step "redisson" env -u HOLDFAST_REDISSON -u HOLDFAST_WITHOUT_REDISSON PKGS=./integration/redisson scripts/test.sh; }
+part_redisson() { step "redisson" env -u HOLDFAST_REDISSON PKGS=./integration/redisson scripts/test.sh -tags verify; }
 
 part_compat() { step "compat" scripts/compat.sh; }
 
@@ -60,18 +61,18 @@ part_race() {
 
 part_liveness() { step "liveness" "${simulate[@]}" ./integration/simulation/liveness; }
 
-part_load() { step "load" "${simulate[@]}" ./integration/simulation/load; }
+part_load() { step "load" "${simulate[@]}" ./integration/simulation/load -large-fleets="${LARGE_FLEETS:-false}"; }
 
 part_faults() { step "faults" scripts/faults.sh; }
 
 part_outages() {
   step "set-up" scripts/programs.sh servers
-  step "outages" env CI= HOLDFAST_REDIS_SERVER="$redis8" scripts/outages.sh
+  step "outages" env HOLDFAST_REDIS_SERVER="$redis8" scripts/outages.sh
 }
 
 part_incidents() {
   step "set-up" scripts/programs.sh servers
-  step "incidents" env CI= HOLDFAST_REDIS_SERVER="$redis8" scripts/incidents.sh
+  step "incidents" env HOLDFAST_REDIS_SERVER="$redis8" scripts/incidents.sh
 }
 
 part_containers() { step "containers" scripts/containers.sh; }

@@ -1,9 +1,5 @@
-// Package containers runs part of the suites against Redis in containers, using testcontainers. Containers differ from
-// local processes in networking, in how they are stopped and killed, and in the timing of startup and shutdown.
-//
-// HOLDFAST_TEST_IMAGE names the image. scripts/image.sh builds one from the local redis-server; redis:8 also works if
-// a registry is reachable. Without the variable no test runs, and a notice says so. scripts/containers.sh does the
-// whole setup on a dedicated machine.
+//go:build verify
+
 package containers
 
 import (
@@ -25,8 +21,8 @@ var image = os.Getenv(imageEnv)
 func TestMain(m *testing.M) {
 	scenario.Child()
 	if image == "" {
-		fmt.Fprintln(os.Stderr, "NOT RUN: CONTAINERS: "+imageEnv+" IS NOT SET")
-		return
+		fmt.Fprintln(os.Stderr, "containers: "+imageEnv+" is not set: run scripts/containers.sh")
+		os.Exit(1)
 	}
 	if err := local(); err != nil {
 		fmt.Fprintln(os.Stderr, "containers:", err)

@@ -53,10 +53,7 @@ func requireStale(t *testing.T, err error, token, seen int64) {
 
 func TestFence(t *testing.T) {
 	for _, d := range databases {
-		home, here := d.home(t)
-		if !here {
-			continue
-		}
+		home := d.home(t)
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
 			db := d.start(t, home)

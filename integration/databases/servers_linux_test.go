@@ -74,20 +74,13 @@ func user() string {
 	return os.Getenv("USER")
 }
 
-// home returns the directory of its files. A missing database is reported, and fails the test in CI.
-func (d database) home(t *testing.T) (home string, here bool) {
+// home returns the directory of its files. It fails the test if the database is missing.
+func (d database) home(t *testing.T) string {
 	t.Helper()
 	home, err := filepath.Abs("../../.cache/databases/" + d.name)
 	require.NoError(t, err)
-	if _, err := os.Stat(home); err == nil {
-		return home, true
-	}
-	text := "NOT RUN: DATABASE " + d.name + ": RUN scripts/programs.sh databases"
-	fmt.Fprintln(os.Stderr, text)
-	if os.Getenv("CI") == "true" {
-		t.Error(text)
-	}
-	return "", false
+	require.DirExists(t, home, "%s is missing: run scripts/programs.sh databases", d.name)
+	return home
 }
 
 // start starts a database for the duration of a test.

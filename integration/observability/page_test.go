@@ -23,10 +23,7 @@ func checkBothWidths(b *browser, name string) {
 // The page shows a busy but healthy service, an incident, and the same incident among 2,000 locks.
 func TestPage(t *testing.T) {
 	t.Parallel()
-	bin, ok := programs.Find(t, "viewers", "chromium", "chromium")
-	if !ok {
-		return
-	}
+	bin := programs.Find(t, "viewers", "chromium", "chromium")
 	healthy, incident, large := startService(t), startService(t), startService(t)
 	b := startBrowser(t, bin)
 	b.open(incident.url())

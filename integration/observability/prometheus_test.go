@@ -107,10 +107,7 @@ func get[T any](ctx context.Context, p prometheus, path string) (data T, err err
 
 func TestEachRuleFiresAndStaysSilent(t *testing.T) {
 	t.Parallel()
-	bin, ok := programs.Find(t, "viewers", "prometheus", "promtool")
-	if !ok {
-		return
-	}
+	bin := programs.Find(t, "viewers", "prometheus", "promtool")
 	const cases = "testdata/alerts_test.yml"
 	out, err := exec.CommandContext(t.Context(), bin, "test", "rules", cases).CombinedOutput()
 	require.NoError(t, err, "%s", out)
@@ -128,10 +125,7 @@ func TestEachRuleFiresAndStaysSilent(t *testing.T) {
 // The example has every kind of trouble. So each alert must become active, and each panel must have data.
 func TestRulesAndDashboardOnPrometheus(t *testing.T) {
 	t.Parallel()
-	bin, ok := programs.Find(t, "viewers", "prometheus", "prometheus")
-	if !ok {
-		return
-	}
+	bin := programs.Find(t, "viewers", "prometheus", "prometheus")
 	p := startPrometheus(t, bin, startExample(t))
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

@@ -1,6 +1,6 @@
 // Package outages tests clients behind links that really drop and delay packets (see package wire). It checks how long
-// calls take during an outage, and that delayed commands do no harm afterwards. The tests need Linux, take minutes,
-// and run only if HOLDFAST_OUTAGES gives the number of outages. scripts/outages.sh sets that up and accepts flags:
+// calls take during an outage, and that delayed commands do no harm afterwards. The tests need Linux and take minutes,
+// so they have the build tag "verify". scripts/outages.sh runs them, and accepts flags:
 //
 //	scripts/outages.sh -run TestLimits
 //	scripts/outages.sh -run TestPartitions/sentinel

@@ -1,3 +1,5 @@
+//go:build verify
+
 package outages
 
 import (
@@ -16,17 +18,13 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/wire"
 )
 
-// runEnv enables the tests, which take minutes.
+// runEnv gives the number of outages; without it there is one.
 const runEnv = "HOLDFAST_OUTAGES"
 
 // server and the links to it are shared by the tests.
 var server *wire.Net
 
 func TestMain(m *testing.M) {
-	if os.Getenv(runEnv) == "" {
-		fmt.Fprintln(os.Stderr, "NOT RUN: OUTAGES: "+runEnv+" IS NOT SET")
-		return
-	}
 	wire.Enter()
 	redis.SetLogger(silent{}) // it logs every broken connection
 	os.Exit(run(m))

@@ -1,6 +1,9 @@
+//go:build verify
+
 package outages
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"io"
@@ -37,7 +40,7 @@ const (
 // count applies once, and that a call that returned without a reply has no later effect. HOLDFAST_OUTAGES is the
 // number of outages. A single outage runs all trials.
 func TestOutages(t *testing.T) {
-	n, err := strconv.Atoi(os.Getenv(runEnv))
+	n, err := strconv.Atoi(cmp.Or(os.Getenv(runEnv), "1"))
 	require.NoError(t, err, "%s is a number of outages", runEnv)
 	trials := chosen(t)
 	rehearse(t, trials)

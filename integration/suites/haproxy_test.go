@@ -47,10 +47,7 @@ func behindHAProxy(t *testing.T, bin string) (p scenario.Place, primary, replica
 
 func TestHAProxy(t *testing.T) {
 	t.Parallel()
-	bin, ok := programs.Find(t, "others", "haproxy", "haproxy")
-	if !ok {
-		return
-	}
+	bin := programs.Find(t, "others", "haproxy", "haproxy")
 	t.Run("Smoke", func(t *testing.T) {
 		t.Parallel()
 		p, _, _ := behindHAProxy(t, bin)

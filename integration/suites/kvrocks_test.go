@@ -14,10 +14,7 @@ import (
 // Kvrocks implements Redis' commands independently, on disk, and runs scripts on LuaJIT.
 func TestKvrocks(t *testing.T) {
 	t.Parallel()
-	bin, ok := programs.Find(t, "others", "kvrocks-2.14.0", "kvrocks")
-	if !ok {
-		return
-	}
+	bin := programs.Find(t, "others", "kvrocks-2.14.0", "kvrocks")
 	kvrocks := func(t *testing.T, strict string) scenario.Place {
 		return at(redistest.StartProgram(t, bin, func(dir string, port int) []string {
 			return []string{

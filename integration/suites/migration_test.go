@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"os/exec"
 	"slices"
 	"strconv"
@@ -32,32 +31,25 @@ const (
 )
 
 // valkey9 returns a server that has CLUSTER MIGRATESLOTS.
-func valkey9(t *testing.T) (binary string, ok bool) {
+func valkey9(t *testing.T) string {
 	t.Helper()
 	for _, binary := range servers(t) {
 		out, err := exec.Command(binary, "--version").Output()
 		require.NoError(t, err)
 		var major int
 		if _, err := fmt.Sscanf(string(out), "Valkey server v=%d", &major); err == nil && major >= 9 {
-			return binary, true
+			return binary
 		}
 	}
-	text := "NOT RUN: ATOMIC SLOT MIGRATION, WHICH NEEDS VALKEY 9: RUN scripts/programs.sh servers OR SET " + serversEnv
-	fmt.Fprintln(os.Stderr, text)
-	if os.Getenv("CI") == "true" {
-		t.Error(text)
-	}
-	return "", false
+	t.Fatal("atomic slot migration needs Valkey 9: run scripts/programs.sh servers, or set " + serversEnv)
+	return ""
 }
 
 // In an atomic migration the old node serves a slot until the new one has caught up, pauses writes, and then redirects
 // all commands at once. There is no ASK and no TRYAGAIN.
 func TestAtomicSlotMigration(t *testing.T) {
 	t.Parallel()
-	binary, ok := valkey9(t)
-	if !ok {
-		return
-	}
+	binary := valkey9(t)
 	for name, test := range map[string]func(*testing.T, *topology.Topology){
 		"WaiterFollows": func(t *testing.T, top *topology.Topology) {
 			t.Run("plain", func(t *testing.T) { scenario.SlotMovesWhileSomeoneWaits(t, top, holdfast.Off) })

@@ -1,7 +1,6 @@
 package suites
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -33,13 +32,7 @@ func servers(t *testing.T) []string {
 		_, err := os.Stat(filepath.Dir(path) + "/../whole")                                              // or its download was interrupted
 		return err != nil || strings.Contains(path, "/valkey-") && filepath.Base(path) == "redis-server" // as Valkey calls itself, too
 	})
-	if len(found) < fetched {
-		text := fmt.Sprintf("NOT RUN: OTHER SERVER VERSIONS, OF WHICH %d OF %d ARE HERE: RUN scripts/programs.sh servers OR SET %s", len(found), fetched, serversEnv)
-		fmt.Fprintln(os.Stderr, text)
-		if os.Getenv("CI") == "true" {
-			t.Error(text)
-		}
-	}
+	require.GreaterOrEqual(t, len(found), fetched, "servers are missing: run scripts/programs.sh servers, or set %s", serversEnv)
 	return found
 }
 

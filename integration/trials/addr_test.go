@@ -4,7 +4,6 @@ import (
 	"context"
 	"net"
 	"sync/atomic"
-	"time"
 )
 
 // atomicAddr is an address that can change, like a DNS name or a virtual IP. New connections use its current value.
@@ -16,6 +15,3 @@ func (a *atomicAddr) dial(ctx context.Context, network, _ string) (net.Conn, err
 	var d net.Dialer
 	return d.DialContext(ctx, network, *a.p.Load())
 }
-
-// pause sleeps, in tests that need time to pass.
-func pause(d time.Duration) { <-time.After(d) }

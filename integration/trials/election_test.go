@@ -1,3 +1,5 @@
+//go:build verify
+
 package trials
 
 import (
@@ -49,7 +51,7 @@ func runForLeader(c *holdfast.Client, name string, orders <-chan string) error {
 				return nil
 			}
 			fmt.Println(t.Token(), at)
-			pause(time.Millisecond)
+			time.Sleep(time.Millisecond)
 		}
 	})
 	if errors.Is(err, context.Canceled) {
@@ -180,7 +182,7 @@ func (r *race) end(how string) (took time.Duration, hit bool) {
 		delete(r.candidates, old.by)
 		r.join()
 	case isStopped:
-		pause(time.Duration(history.After(from, lossLease+200*time.Millisecond) - history.Now()))
+		time.Sleep(time.Duration(history.After(from, lossLease+200*time.Millisecond) - history.Now()))
 		require.NoError(r, old.by.Cmd.Process.Signal(syscall.SIGCONT))
 	}
 	select {

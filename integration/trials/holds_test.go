@@ -1,3 +1,5 @@
+//go:build verify
+
 package trials
 
 import (
@@ -15,7 +17,6 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/internal/scenario"
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
-	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
 // pipelines counts the pipelines, pipelined commands and single commands that the clients of a cluster's nodes send.
@@ -132,13 +133,6 @@ func holdMany(tb testing.TB, names int, lease, delay, during time.Duration, opts
 		}
 	}
 	return r
-}
-
-// awaitRenewals waits until each hold is lost or lasts beyond end.
-func awaitRenewals(tb testing.TB, holds []*holdfast.Hold, end time.Time) {
-	for _, h := range holds {
-		redistest.Eventually(tb, func() bool { return h.Context().Err() != nil || h.ExpiresAt().After(end) }, "the hold is renewed or lost")
-	}
 }
 
 // Holds on a cluster are renewed together, node by node.

@@ -1,3 +1,5 @@
+//go:build verify
+
 package trials
 
 import (
@@ -131,7 +133,7 @@ func (s *scene) lose(how loss, holder func() redis.UniversalClient, strike func(
 		h, err := p.Lock(name).Lock(ctx, opts...)
 		require.NoError(tb, err)
 		parties, holds = append(parties, p), append(holds, h)
-		pause(lossLease / 3 / time.Duration(len(s.names))) // staggers their renewals
+		time.Sleep(lossLease / 3 / time.Duration(len(s.names))) // staggers their renewals
 	}
 	defer closeAll(parties...)
 
@@ -169,9 +171,9 @@ func (s *scene) lose(how loss, holder func() redis.UniversalClient, strike func(
 		})
 	}
 	if how.fixed {
-		pause(rand.N(lossLease / 3))
+		time.Sleep(rand.N(lossLease / 3))
 	} else {
-		pause(rand.N(lossLease)) // some renewals later
+		time.Sleep(rand.N(lossLease)) // some renewals later
 	}
 	at := time.Now()
 	strike()
@@ -211,13 +213,13 @@ func onServer(strike func(*scene)) func(testing.TB, loss, int) []trial {
 
 func hangs(s *scene) {
 	s.server.Pause()
-	pause(lossLease + lossLease/2)
+	time.Sleep(lossLease + lossLease/2)
 	s.server.Resume()
 }
 
 func comesBackLate(s *scene) {
 	s.server.Kill()
-	pause(lossLease)
+	time.Sleep(lossLease)
 	s.server.Restart()
 }
 
@@ -275,26 +277,6 @@ func (s *scene) follow() {
 	require.NoError(s.tb, s.admin.ConfigSet(ctx, "repl-diskless-sync-delay", "0").Err())
 	s.relay = newRelay(s.tb, s.server.Addr())
 	s.replica = startReplica(s.tb, s.relay)
-}
-
-// startReplica starts a server that follows another one over r.
-func startReplica(tb testing.TB, r *relay) *redistest.Server {
-	host, port := r.hostPort()
-	replica := redistest.Start(tb, "--replicaof", host, port)
-	rdb := redis.NewClient(replica.Options())
-	defer rdb.Close()
-	redistest.Eventually(tb, func() bool {
-		info, err := rdb.Info(context.Background(), "replication").Result()
-		return err == nil && strings.Contains(info, "master_link_status:up")
-	}, "the replica follows")
-	return replica
-}
-
-// promote makes a replica a master.
-func promote(tb testing.TB, s *redistest.Server) {
-	rdb := redis.NewClient(s.Options())
-	defer rdb.Close()
-	require.NoError(tb, rdb.Do(context.Background(), "replicaof", "no", "one").Err())
 }
 
 // failOver promotes the replica, which was cut off before the names were acquired.

@@ -2,16 +2,14 @@
 // acquires, what a failover loses with and without replica acknowledgments, how soon work resumes, whether a job runs
 // once, and whether there is one leader at a time. docs/reliability.md states the outcomes.
 //
-// Each trial has two forms. The test is short and checks what must hold on any machine. The benchmark is long, checks
-// its target and prints its measurements:
-//
-//	go test -run '^$' -bench . -benchtime 1x -timeout 60m ./integration/trials
+// Each trial has two forms. The test is short. The benchmark is long, checks its target and prints its measurements; make
+// trials runs it. Most tests wait only for events. Those in which a lease must expire, or a server be declared dead, need the
+// wall clock, and have the build tag "verify".
 package trials
 
 import (
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -31,9 +29,6 @@ var server *redistest.Server
 
 func TestMain(m *testing.M) {
 	redis.SetLogger(silent{}) // it logs every broken connection
-	if role := os.Getenv(childRole); role != "" {
-		os.Exit(child(role))
-	}
 	redistest.Main(m, func(s *redistest.Server) { server = s })
 }
 
@@ -41,8 +36,8 @@ type silent struct{}
 
 func (silent) Printf(context.Context, string, ...any) {}
 
-// quiet is the topology option of trials in which no server dies.
-var quiet = topology.Options{DownAfter: 15 * time.Second}
+// quiet is the topology option of trials in which no server is to be declared dead.
+var quiet = topology.Options{DownAfter: redistest.Hang}
 
 // patient keeps a client's calls from timing out.
 var patient = holdfast.WithCommandTimeout(redistest.Hang)

@@ -1,3 +1,5 @@
+//go:build verify
+
 package trials
 
 import (
@@ -52,13 +54,13 @@ func tryJob(c *holdfast.Client, name string, orders <-chan string) error {
 	for i := range ticks {
 		// The skew grows from zero to its maximum.
 		late := time.Duration(i%5) * rand.N(jobApart/4)
-		pause(time.Duration(history.After(start, time.Duration(i)*jobEvery+late) - history.Now()))
+		time.Sleep(time.Duration(history.After(start, time.Duration(i)*jobEvery+late) - history.Now()))
 		t := try{Tick: i, Asked: history.Now()}
 		h, err := c.Lock(name).TryLock(ctx, holdfast.AtLeast(jobLeast))
 		t.Answered = history.Now()
 		if err == nil {
 			t.Ran = true
-			pause(jobTakes)
+			time.Sleep(jobTakes)
 			err = h.Unlock(ctx)
 			t.Over = history.Now()
 		}

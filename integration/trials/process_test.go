@@ -1,3 +1,5 @@
+//go:build verify
+
 package trials
 
 import (
@@ -9,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
@@ -19,6 +22,13 @@ import (
 // childRole is the environment variable that makes this binary a child process. It gives the role, the server and the
 // name to use.
 const childRole = "HOLDFAST_TRIALS_CHILD"
+
+func init() {
+	if role := os.Getenv(childRole); role != "" {
+		redis.SetLogger(silent{})
+		os.Exit(child(role))
+	}
+}
 
 func child(role string) int {
 	words := strings.SplitN(role, " ", 3)

@@ -1,13 +1,17 @@
 package trials
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
@@ -19,8 +23,8 @@ import (
 const fallback = 5 * time.Second
 
 // handOffs has two clients hand several locks back and forth, and returns the time of each handoff, from the call of
-// Unlock to the other's grant.
-func handOffs(tb testing.TB, srv *redistest.Server, names, each int, opts ...holdfast.Option) (all spread) {
+// Unlock to the other's grant. It calls beforeUnlock after the other has begun its call.
+func handOffs(tb testing.TB, srv *redistest.Server, names, each int, beforeUnlock func(name string), opts ...holdfast.Option) (all spread) {
 	ctx := context.Background()
 	clients := []*party{newParty(tb, srv.Client(tb), opts...), newParty(tb, srv.Client(tb), opts...)}
 	defer closeAll(clients...)
@@ -50,7 +54,7 @@ func handOffs(tb testing.TB, srv *redistest.Server, names, each int, opts ...hol
 					}
 					granted <- grant{h, time.Now()}
 				}()
-				pause(rand.N(30 * time.Millisecond)) // waiting or not yet
+				beforeUnlock(name)
 				from := time.Now()
 				if err := h.Unlock(ctx); err != nil {
 					tb.Error(err)
@@ -99,13 +103,36 @@ func killPubSub(tb testing.TB, srv *redistest.Server, every time.Duration) (stop
 	return func() int64 { close(over); <-done; return killed }
 }
 
-// Every waiter acquires without polling, however often the pub/sub connections die.
+// Every waiter acquires without polling, however often the pub/sub connections die. A third of the releases come at once, a
+// third when the waiter has subscribed, and a third right after its connection was killed.
 func TestHandOffsWhilePubSubDies(t *testing.T) {
+	t.Parallel()
 	srv := redistest.Start(t)
-	stop := killPubSub(t, srv, 100*time.Millisecond)
-	took := handOffs(t, srv, 4, 25, clienttest.Options()...)
-	t.Logf("%d connections killed; hand-offs: median %v, longest %v", stop(), took.median(), took.max())
+	admin := srv.Client(t)
+	var releases, killed atomic.Int64
+	took := handOffs(t, srv, 4, 25, func(name string) {
+		turn := releases.Add(1) % 3
+		if turn == 0 {
+			return
+		}
+		bound, cancel := context.WithTimeout(t.Context(), redistest.Hang)
+		defer cancel()
+		assert.NoError(t, redistest.Retry(bound, func() error {
+			channels, err := redistest.Channels(bound, admin, name)
+			if len(channels) == 0 {
+				return cmp.Or(err, errors.New("the waiter hasn't subscribed"))
+			}
+			return nil
+		}))
+		if turn == 1 {
+			n, err := admin.ClientKillByFilter(t.Context(), "type", "pubsub").Result()
+			assert.NoError(t, err)
+			killed.Add(n)
+		}
+	}, clienttest.Options()...)
+	t.Logf("%d connections killed; hand-offs: median %v, longest %v", killed.Load(), took.median(), took.max())
 	require.Len(t, took, 100)
+	require.Positive(t, killed.Load())
 }
 
 // Target: with pub/sub connections killed every 100 ms, all 1000 handoffs complete, each within the fallback poll
@@ -115,7 +142,9 @@ func BenchmarkPubSubKilled1000(b *testing.B) {
 	for b.Loop() {
 		srv := redistest.Start(b)
 		stop := killPubSub(b, srv, 100*time.Millisecond)
-		took := handOffs(b, srv, names, each)
+		took := handOffs(b, srv, names, each, func(string) {
+			time.Sleep(rand.N(30 * time.Millisecond)) // real time: the other caller is waiting, or not yet
+		})
 		b.ReportMetric(float64(stop()), "connections_killed")
 		b.ReportMetric(float64(len(took)), "hand-offs")
 		b.ReportMetric(ms(took.at(0.99)), "ms_hand-off_p99")

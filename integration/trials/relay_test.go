@@ -1,11 +1,16 @@
 package trials
 
 import (
+	"context"
 	"net"
+	"strings"
 	"sync"
 	"testing"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
 // relay forwards raw TCP between a replica and its master. Package faultproxy can't, because it parses requests and
@@ -124,4 +129,24 @@ func (r *relay) close() {
 	_ = r.listener.Close() // likewise
 	r.mu.Unlock()
 	r.wg.Wait()
+}
+
+// startReplica starts a server that follows another one over r.
+func startReplica(tb testing.TB, r *relay) *redistest.Server {
+	host, port := r.hostPort()
+	replica := redistest.Start(tb, "--replicaof", host, port)
+	rdb := redis.NewClient(replica.Options())
+	defer rdb.Close()
+	redistest.Eventually(tb, func() bool {
+		info, err := rdb.Info(context.Background(), "replication").Result()
+		return err == nil && strings.Contains(info, "master_link_status:up")
+	}, "the replica follows")
+	return replica
+}
+
+// promote makes a replica a master.
+func promote(tb testing.TB, s *redistest.Server) {
+	rdb := redis.NewClient(s.Options())
+	defer rdb.Close()
+	require.NoError(tb, rdb.Do(context.Background(), "replicaof", "no", "one").Err())
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -113,8 +114,10 @@ func (p promotion) run(tb testing.TB) (r promoted) {
 		acquireOne()
 	}
 	var wg sync.WaitGroup
+	var attempts atomic.Int64
 	over := make(chan struct{})
-	for g := range 4 {
+	const callers = 4
+	for g := range callers {
 		wg.Go(func() {
 			for i := 0; ; i++ {
 				select {
@@ -132,13 +135,23 @@ func (p promotion) run(tb testing.TB) (r promoted) {
 					r.refused++
 				}
 				mu.Unlock()
+				attempts.Add(1)
 			}
 		})
 	}
-	pause(50*time.Millisecond + rand.N(20*time.Millisecond))
+	// letRun lets the callers work: in a test until one has made a whole attempt, and in the benchmark for the given time.
+	letRun := func(d time.Duration) {
+		if !p.certain {
+			time.Sleep(d) // real time: the benchmark measures what a lag of that length loses
+			return
+		}
+		enough := attempts.Load() + callers + 1
+		redistest.Eventually(tb, func() bool { return attempts.Load() >= enough }, "the callers make attempts")
+	}
+	letRun(50*time.Millisecond + rand.N(20*time.Millisecond))
 	if p.lag {
 		relays[0].stop()
-		pause(rand.N(20 * time.Millisecond))
+		letRun(rand.N(20 * time.Millisecond))
 	}
 	if p.certain && p.confirm == 0 {
 		acquireOne()

@@ -40,9 +40,9 @@ type resharded struct {
 	took    spread // from each unlock to the waiter's grant
 }
 
-// reshard migrates slots whose names one client holds and another waits for, leaving each slot migrating for a while.
-// It then releases all names and waits for the waiters.
-func reshard(tb testing.TB, slots, each int, open, lease time.Duration, opts ...holdfast.Option) (r resharded) {
+// reshard migrates slots whose names one client holds and another waits for, and calls whileMigrating in the middle
+// of each slot's migration. It then releases all names and waits for the waiters.
+func reshard(tb testing.TB, slots, each int, whileMigrating func(*party, []string), lease time.Duration, opts ...holdfast.Option) (r resharded) {
 	ctx, cancel := context.WithTimeout(context.Background(), 4*redistest.Hang)
 	defer cancel()
 	top := topology.Run(tb, topology.Cluster, quiet)
@@ -83,7 +83,7 @@ func reshard(tb testing.TB, slots, each int, open, lease time.Duration, opts ...
 		return err == nil && len(shards) == len(names)
 	}, "all wait")
 	begin := time.Now()
-	require.NoError(tb, top.MoveSlots(ctx, 0, slots-1, to, func() { pause(open) }))
+	require.NoError(tb, top.MoveSlots(ctx, 0, slots-1, to, func() { whileMigrating(waiter, names) }))
 	r.moving = time.Since(begin) // real time: for the benchmark
 
 	// Renewals from now on go to the new node.
@@ -107,7 +107,14 @@ func reshard(tb testing.TB, slots, each int, open, lease time.Duration, opts ...
 
 // Locks, waiters and renewals follow a migrating slot.
 func TestReshardWhileWaiting(t *testing.T) {
-	r := reshard(t, 10, 5, 50*time.Millisecond, scenario.RenewedLease, patient)
+	t.Parallel()
+	r := reshard(t, 10, 5, func(other *party, names []string) {
+		for _, name := range names {
+			isLocked, err := other.Lock(name).IsLocked(t.Context())
+			require.NoError(t, err)
+			require.True(t, isLocked, name)
+		}
+	}, scenario.RenewedLease, patient)
 	t.Logf("moved in %v; hand-offs: median %v, longest %v", r.moving, r.took.median(), r.took.max())
 	require.Equal(t, 50, r.renewed)
 }
@@ -117,7 +124,9 @@ func TestReshardWhileWaiting(t *testing.T) {
 func BenchmarkReshard100(b *testing.B) {
 	const slots, each = 100, 5
 	for b.Loop() {
-		r := reshard(b, slots, each, 100*time.Millisecond, reshardLease)
+		r := reshard(b, slots, each, func(*party, []string) {
+			time.Sleep(100 * time.Millisecond) // real time: renewals fall into the migration
+		}, reshardLease)
 		b.ReportMetric(ms(r.moving), "ms_moving")
 		b.ReportMetric(float64(r.renewed), "holds_renewed")
 		b.ReportMetric(float64(r.lost), "lost")
@@ -127,4 +136,11 @@ func BenchmarkReshard100(b *testing.B) {
 		}
 	}
 	b.ReportMetric(0, "ns/op")
+}
+
+// awaitRenewals waits until each hold is lost or lasts beyond end.
+func awaitRenewals(tb testing.TB, holds []*holdfast.Hold, end time.Time) {
+	for _, h := range holds {
+		redistest.Eventually(tb, func() bool { return h.Context().Err() != nil || h.ExpiresAt().After(end) }, "the hold is renewed or lost")
+	}
 }

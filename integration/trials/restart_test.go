@@ -30,7 +30,7 @@ type restarted struct {
 
 // restart kills the server while several names are held and every client waits for them, and restarts it empty. It
 // waits until all waiters have acquired and all old holders are notified.
-func restart(tb testing.TB, srv *redistest.Server, clients []*party, names int, down time.Duration) (r restarted) {
+func restart(tb testing.TB, srv *redistest.Server, clients []*party, names int, whileDown func()) (r restarted) {
 	ctx := context.Background()
 	waiting, cancel := context.WithTimeout(ctx, redistest.Hang)
 	defer cancel()
@@ -72,7 +72,7 @@ func restart(tb testing.TB, srv *redistest.Server, clients []*party, names int, 
 	}, "all wait")
 	require.NoError(tb, admin.Close())
 	srv.Kill()
-	pause(down)
+	whileDown()
 	srv.Restart()
 	up := time.Now()
 	wg.Wait()
@@ -94,6 +94,7 @@ func restart(tb testing.TB, srv *redistest.Server, clients []*party, names int, 
 
 // After the server restarts empty, all waiters acquire and old holders are notified.
 func TestServerRestartedEmpty(t *testing.T) {
+	t.Parallel()
 	srv := redistest.Start(t)
 	var clients []*party
 	for range 4 {
@@ -101,7 +102,11 @@ func TestServerRestartedEmpty(t *testing.T) {
 	}
 	defer closeAll(clients...)
 	for range 2 {
-		r := restart(t, srv, clients, 5, 200*time.Millisecond)
+		r := restart(t, srv, clients, 5, func() {
+			for _, c := range clients {
+				require.Error(t, c.rdb.Ping(t.Context()).Err())
+			}
+		})
 		t.Logf("waiters proceed after %v to %v, old holders are told until %v", r.proceeded.min(), r.proceeded.max(), r.told.max())
 	}
 }
@@ -118,7 +123,9 @@ func BenchmarkRestart20(b *testing.B) {
 		var proceeded, told spread
 		for i := range times {
 			// The downtime ranges from very short to longer than a lease.
-			r := restart(b, srv, clients, names, time.Duration(i)*restartLease/10)
+			r := restart(b, srv, clients, names, func() {
+				time.Sleep(time.Duration(i) * restartLease / 10) // real time: see above
+			})
 			proceeded, told = append(proceeded, r.proceeded...), append(told, r.told...)
 		}
 		closeAll(clients...)

@@ -1,3 +1,5 @@
+//go:build verify
+
 package trials
 
 import (
@@ -79,7 +81,7 @@ func stopProcesses(tb testing.TB, n int) []verdict {
 	for i := range n {
 		name := fmt.Sprintf("stopped-%s-%d-%d", tb.Name(), time.Now().UnixNano(), i)
 		p := startHolder(tb, server.Addr(), name)
-		pause(time.Duration(i) * time.Millisecond) // anywhere
+		time.Sleep(time.Duration(i) * time.Millisecond) // anywhere
 		require.NoError(tb, p.Cmd.Process.Signal(syscall.SIGSTOP))
 		v := &verdicts[i]
 		wg.Go(func() {

@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
-	"strings"
 	"syscall"
 )
 
@@ -14,8 +13,7 @@ import (
 const insideEnv = "HOLDFAST_TEST_IN_NAMESPACE"
 
 // Enter re-executes this test binary, with its arguments, in a new network namespace and exits with its exit code. The
-// code after Enter therefore runs inside. If no namespace can be created, the tests fail. In CI (CI=true), where that
-// may be forbidden, they print a notice instead.
+// code after Enter therefore runs inside. If no namespace can be created, the tests fail.
 func Enter() {
 	if os.Getenv(insideEnv) != "" {
 		if err := run("", "link set lo up"); err != nil {
@@ -30,10 +28,6 @@ func Enter() {
 			os.Exit(code)
 		}
 		refused = errors.Join(refused, err)
-	}
-	if os.Getenv("CI") == "true" {
-		fmt.Fprintln(os.Stderr, "NOT RUN: OUTAGES: NO NETWORK NAMESPACE CAN BE MADE:", strings.ReplaceAll(refused.Error(), "\n", "; "))
-		os.Exit(0)
 	}
 	fail(fmt.Errorf("no network namespace can be made: %w", refused))
 }
