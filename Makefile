@@ -1,6 +1,6 @@
 SHELL := bash
 .DEFAULT_GOAL := help
-.PHONY: help test verify compat simulate liveness simulate-faults load bench bench-peers bench-load bench-fleet bench-cost bench-compile demo-svg screenshots llms chaos chaos-long outages redisson redisson-bench redisson-soak trials soak names lint fmt pin install-check tidy
+.PHONY: help test flakes verify compat simulate liveness simulate-faults load bench bench-peers bench-load bench-fleet bench-cost bench-compile demo-svg screenshots llms chaos chaos-long outages redisson redisson-bench redisson-soak trials soak names lint fmt pin install-check tidy
 
 BENCH ?= .
 BENCHTIME ?= 1x
@@ -11,6 +11,9 @@ help: ## show this list
 
 test: ## run the product's tests (installs redis-server if possible)
 	@scripts/test.sh
+
+flakes: ## repeat tests ROUNDS times (10), shuffled and with the race detector, and count the failures of each; PKGS selects packages, RUN tests
+	@scripts/flakes.sh $(if $(RUN),-run '$(RUN)')
 
 verify: ## run every check (.ci/run is the shorter gate); PART="lint faults" selects parts, and scripts/verify.sh --list names them
 	@scripts/verify.sh $(PART)
@@ -80,7 +83,7 @@ outages: ## run 200 outages that drop and delay packets (Linux); OUTAGES=1 is a 
 
 redisson: ## test against a real Redisson (installs a JDK and Maven if possible)
 	@PKGS=./integration/redisson scripts/test.sh --setup
-	@go test -race -count=1 -timeout 6m -v -run '$(or $(RUN),.)' ./integration/redisson
+	@go test -tags verify -race -count=1 -timeout 6m -v -run '$(or $(RUN),.)' ./integration/redisson
 
 redisson-bench: ## measure how fairly two JVMs and two Go clients share one lock
 	@PKGS=./integration/redisson scripts/test.sh --setup
@@ -88,11 +91,11 @@ redisson-bench: ## measure how fairly two JVMs and two Go clients share one lock
 
 redisson-soak: ## run all primitives from two JVMs and two Go processes on the same names for 10 minutes (SOAK)
 	@PKGS=./integration/redisson scripts/test.sh --setup
-	@HOLDFAST_REDISSON_SOAK=$(SOAK) go test -race -count=1 -timeout 0 -v -run '^TestSoak$$' ./integration/redisson
+	@HOLDFAST_REDISSON_SOAK=$(SOAK) go test -tags verify -race -count=1 -timeout 0 -v -run '^TestSoak$$' ./integration/redisson
 
 trials: ## measure the losses, failovers and restarts in docs/reliability.md; BENCH=regexp selects, e.g. make trials BENCH=Loss
 	@PKGS=./integration/trials scripts/test.sh --setup
-	@go test -run '^$$' -bench '$(BENCH)' -benchtime 1x -timeout 60m ./integration/trials
+	@go test -tags verify -run '^$$' -bench '$(BENCH)' -benchtime 1x -timeout 60m ./integration/trials
 
 soak: ## run all primitives for 10 minutes (SOAK) and draw docs/soak.svg; fails if heap, goroutines, keys or connections grow
 	@scripts/test.sh --setup

@@ -31,6 +31,7 @@ jobs:
       CI_MINUTES: 55
       SOAK: 10m
       NAMES: 1000000
+      LARGE_FLEETS: true
     steps:
       - uses: actions/checkout@v6
         with:
@@ -48,3 +49,15 @@ jobs:
         name: Remove the runner's MySQL, which conflicts with MariaDB
         run: sudo apt-get remove -y 'mysql-server*' 'mysql-client*'
       - run: make verify PART=${{ matrix.part }}
+
+  flakes:
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+          cache-dependency-path: "**/go.sum"
+      - uses: mamba-org/setup-micromamba@v2
+      - run: make flakes
