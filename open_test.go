@@ -7,9 +7,13 @@ import (
 	"log"
 	"net"
 	"net/http/httptest"
+	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
@@ -267,5 +271,46 @@ func TestLabelNamesTheConnections(t *testing.T) {
 	for _, bad := range []string{"", "a:b", "a/b", "a b", "done.a", strings.Repeat("a", 101)} {
 		_, err := holdfast.Open(redistest.For(t).URL(), holdfast.WithLabel(bad))
 		require.ErrorIs(t, err, holdfast.ErrInvalid, bad)
+	}
+}
+
+// Redis names scripts by their SHA-1, which strict FIPS mode forbids.
+func TestWorksInStrictFIPSMode(t *testing.T) {
+	t.Parallel()
+	child := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.run=^TestLabelNamesTheConnections$")
+	child.Env = append(os.Environ(), "GODEBUG=fips140=only")
+	out, err := child.CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	require.Contains(t, string(out), "--- PASS")
+}
+
+func TestOpenRequestsNoMaintenanceNotifications(t *testing.T) {
+	t.Parallel()
+	p := faultproxy.New(t, redistest.For(t).Addr())
+	requests := p.Add(faultproxy.Rule{Match: func(cmd []string) bool { return len(cmd) > 1 && cmd[1] == "maint_notifications" }})
+	c := clienttest.Open(t, "redis://"+p.Addr())
+	require.NoError(t, c.Ping(t.Context()))
+	require.Zero(t, requests.Hits())
+
+	rdb, err := holdfast.Dial("redis://" + p.Addr())
+	require.NoError(t, err)
+	defer rdb.Close()
+	require.NoError(t, rdb.Ping(t.Context()).Err())
+	require.Positive(t, requests.Hits(), "Dial keeps the default of go-redis")
+}
+
+func TestSentinelsRefusalNamesItsOwnPassword(t *testing.T) {
+	t.Parallel()
+	s := redistest.StartSentinel(t)
+	require.NoError(t, s.Server().Client(t).Do(t.Context(), "acl", "setuser", "default", ">"+password).Err())
+	url := "redis+sentinel://" + s.SentinelAddr() + "?master=" + s.MasterName()
+	for _, query := range []string{"", "&sentinel_password=wrong"} {
+		c := clienttest.Open(t, url+query)
+		_, lockErr := c.Lock("name").TryLock(t.Context())
+		for _, err := range []error{lockErr, c.Ping(t.Context())} {
+			require.ErrorIs(t, err, holdfast.ErrDenied)
+			require.ErrorContains(t, err, "sentinel_password")
+			require.NotContains(t, err.Error(), "user:password@host")
+		}
 	}
 }

@@ -229,3 +229,29 @@ func TestDiagnoseWithoutAConnection(t *testing.T) {
 	_, err := c.Diagnose(t.Context())
 	require.ErrorIs(t, err, holdfast.ErrClosed)
 }
+
+func TestDiagnoseSaysWhatACrashCanLose(t *testing.T) {
+	t.Parallel()
+	srv := redistest.Start(t, "--appendonly", "yes")
+	admin := srv.Client(t)
+	c := clienttest.New(t, srv.Client(t))
+	for _, step := range []struct {
+		command []any
+		status  holdfast.CheckStatus
+		detail  string
+	}{
+		{[]any{"config", "set", "appendfsync", "no"}, holdfast.CheckWarning, "can lose the held locks, fencing tokens and permit counts"},
+		{[]any{"config", "set", "appendfsync", "everysec"}, holdfast.CheckOK, "of the last 2 s"},
+		{[]any{"config", "set", "appendfsync", "always"}, holdfast.CheckOK, "every write is flushed"},
+		{[]any{"config", "set", "no-appendfsync-on-rewrite", "yes"}, holdfast.CheckWarning, "suspends fsync"},
+		{[]any{"acl", "setuser", "default", "-config"}, holdfast.CheckOK, "appendfsync is unknown"},
+	} {
+		require.NoError(t, admin.Do(t.Context(), step.command...).Err())
+		checks, err := c.Diagnose(t.Context())
+		require.NoError(t, err)
+		persistence := checks[6]
+		require.EqualValues(t, "persistence", persistence.Name)
+		require.Equal(t, step.status, persistence.Status, step.command)
+		require.Contains(t, persistence.Detail, step.detail)
+	}
+}

@@ -8,6 +8,8 @@
 #   ROUNDS   how often (10). Each round has new processes, so it also checks for leaks.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
+trap 'exit 130' INT
+trap 'exit 143' TERM # otherwise the next round would begin
 
 rounds=${ROUNDS:-10}
 if [[ ! $rounds =~ ^[1-9][0-9]*$ ]]; then

@@ -125,7 +125,8 @@ if [ -z "${PKGS:-}" ]; then
   PKGS=$(go list work | grep -vE '/holdfast/(integration|test/bench)' | tr '\n' ' ')
 fi
 read -ra pkgs <<<"$PKGS"
-all=$(go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' "${pkgs[@]}") # others would only be compiled
+tags=$(sed -nE 's/.* --?tags[ =]([^ ]*).*/\1/p' <<<" $*") # a package may have only tests with a tag
+all=$(go list -tags "$tags" -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' "${pkgs[@]}") # others would only be compiled
 if [ -z "$all" ]; then
   echo "no tests in PKGS=$PKGS" >&2
   exit 2

@@ -60,4 +60,5 @@ jobs:
           go-version: stable
           cache-dependency-path: "**/go.sum"
       - uses: mamba-org/setup-micromamba@v2
-      - run: make flakes
+      - run: scripts/programs.sh servers
+      - run: HOLDFAST_REDIS_SERVER=.cache/servers/redis-8.8.0/bin/redis-server make flakes

@@ -3,8 +3,8 @@
 // once, and whether there is one leader at a time. docs/reliability.md states the outcomes.
 //
 // Each trial has two forms. The test is short. The benchmark is long, checks its target and prints its measurements; make
-// trials runs it. Most tests wait only for events. Those in which a lease must expire, or a server be declared dead, need the
-// wall clock, and have the build tag "verify".
+// trials runs it. Most tests wait only for events. Those in which a lease must expire, a thousand must be renewed in time, or
+// a server must be declared dead, need the wall clock, and have the build tag "verify".
 package trials
 
 import (

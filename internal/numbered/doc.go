@@ -34,7 +34,7 @@
 //     [OnCancel] determines what then happens to the operation.
 //   - The client retries for ten minutes, the guaranteed lifetime of the record. After that the outcome is
 //     unknown, and the reply has MaybeRan set.
-//   - A record is deleted when the client hasn't used its key for some seconds.
+//   - A record is deleted when the client hasn't used its key for some seconds, and no waiter is about to poll.
 //
 // # Assumptions
 //

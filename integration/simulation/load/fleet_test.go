@@ -81,7 +81,7 @@ func testCostOfAGrant(t *testing.T, f *clientFleet, h habit) {
 	if h.rest > 0 && u.waited/u.grants > 1 {
 		allowed++ // a wait of a few seconds also writes and removes a report, and no later call checks on the release's offer
 	}
-	if f.kind.family == limiterFamily {
+	if f.kind.family == limiterFamily && clients > 20 { // fewer clients need no more than the others
 		allowed += fallbackAttempts(u.waited/elapsed.Seconds(), f.grantInterval())
 	}
 	share := u.grants * f.grantInterval().Seconds() / elapsed.Seconds()

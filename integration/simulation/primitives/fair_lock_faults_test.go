@@ -69,7 +69,7 @@ func TestFairRetriesTakeEffectOnce(t *testing.T) {
 			waitAndLeave(2, "acquire_fair.lua")
 
 			once(s, p, "release_fair.lua", fault)
-			unlock(s, h)
+			s.unlock(h)
 			require.ErrorIs(s, h.Unlock(s.Ctx), holdfast.ErrNotHeld)
 			h = first.granted()
 			time.Sleep(settle)
@@ -90,7 +90,7 @@ func delayAcquire(s scene) (deadline time.Time, arrive func()) {
 		}
 		return matches(cmd)
 	}})
-	unlock(s, start(s, s.Ctx, c.FairLock(lockName), rlock.Lease(2*time.Second)).granted())
+	s.unlock(start(s, s.Ctx, c.FairLock(lockName), rlock.Lease(2*time.Second)).granted())
 	ms, err := strconv.ParseInt(<-deadlines, 10, 64)
 	require.NoError(s, err)
 	return time.UnixMilli(ms), func() {

@@ -48,12 +48,12 @@ func requireServed(s scene, h *rlock.Hold, waiters ...*waiter) {
 	s.Helper()
 	for _, w := range waiters {
 		released := time.Now()
-		unlock(s, h)
+		s.unlock(h)
 		h = w.granted()
 		s.RequireElapsed(released, 0, 2, "the next waiter acquired")
 		time.Sleep(settle)
 	}
-	unlock(s, h)
+	s.unlock(h)
 	requireNothingLeft(s)
 }
 
@@ -89,7 +89,7 @@ func TestWaiterPollsForALockThatIsFreedSilently(t *testing.T) {
 			if c.holder == c.waiter {
 				require.NoError(s, s.Admin.Del(s.Ctx, lockName).Err())
 			} else {
-				unlock(s, h)
+				s.unlock(h)
 			}
 			w.granted()
 			s.RequireElapsed(began, poll, 10, "the waiter acquired")
@@ -173,11 +173,11 @@ func TestCanceledHeadNotifiesTheNextWaiter(t *testing.T) {
 				head, next := queue(s, ctx, first), queue(s, s.Ctx, second)
 				released := time.Now()
 				time.AfterFunc(after, cancel)
-				unlock(s, h)
+				s.unlock(h)
 				if err := head.result(); err != nil {
 					require.ErrorIs(s, err, context.Canceled)
 				} else {
-					unlock(s, head.hold)
+					s.unlock(head.hold)
 				}
 				h = next.granted()
 				s.RequireElapsed(released, 0, 5, "the next waiter acquired")
@@ -251,7 +251,7 @@ func TestDeadWaitersAreSkippedTogether(t *testing.T) {
 			if queued {
 				w = queue(s, s.Ctx, l)
 			}
-			unlock(s, h)
+			s.unlock(h)
 			if !queued {
 				w = queue(s, s.Ctx, l)
 			}
@@ -300,10 +300,10 @@ func TestFairWaiterCostsFourCommands(t *testing.T) {
 			time.Sleep(5 * bubble.RoundTrip)
 		}
 		for _, w := range waiters {
-			unlock(s, h)
+			s.unlock(h)
 			h = w.granted()
 		}
-		unlock(s, h)
+		s.unlock(h)
 		require.LessOrEqual(s, float64(sent.Count("evalsha"))/float64(len(waiters)), 4.5)
 	})
 }

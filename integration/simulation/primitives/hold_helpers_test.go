@@ -21,7 +21,7 @@ const retryReadTimeout = 1200 * time.Millisecond
 // longLease keeps renewals and expiry out of a test.
 var longLease = holdfast.WithLease(time.Hour)
 
-// via returns a client with a proxy of its own, which notices a lost reply after readTimeout.
+// via returns a client with a proxy of its own, which notices a lost reply after retryReadTimeout.
 func (s scene) via(opts ...holdfast.Option) (*faultproxy.Proxy, *holdfast.Client) {
 	p, rdb := s.DialVia(0, bubble.RoundTrip, func(o *redis.Options) { o.ReadTimeout = retryReadTimeout })
 	return p, s.Client(rdb, opts...)

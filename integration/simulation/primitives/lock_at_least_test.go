@@ -24,16 +24,16 @@ func TestAtLeastOutlastsTheHold(t *testing.T) {
 	for subtest, use := range map[string]func(s scene, l rlock.Locker){
 		"re-entered": func(s scene, l rlock.Locker) {
 			outer := take(s, s.Ctx, l, atLeast)
-			unlock(s, take(s, outer.Context(), l))
-			unlock(s, outer)
+			s.unlock(take(s, outer.Context(), l))
+			s.unlock(outer)
 		},
 		"set by a nested hold": func(s scene, l rlock.Locker) {
 			outer := take(s, s.Ctx, l)
-			unlock(s, take(s, outer.Context(), l, atLeast))
-			unlock(s, outer)
+			s.unlock(take(s, outer.Context(), l, atLeast))
+			s.unlock(outer)
 		},
 		"lease expired": func(s scene, l rlock.Locker) {
-			requireLost(s, take(s, s.Ctx, l, atLeast, rlock.Lease(minHold/10)))
+			awaitLoss(s, take(s, s.Ctx, l, atLeast, rlock.Lease(minHold/10)))
 		},
 		"lease expired with a local waiter": func(s scene, l rlock.Locker) {
 			take(s, s.Ctx, l, atLeast, rlock.Lease(minHold/10))
@@ -44,18 +44,18 @@ func TestAtLeastOutlastsTheHold(t *testing.T) {
 			require.NoError(s, err)
 			h, err := s.Connect().Resume(s.Ctx, handle)
 			require.NoError(s, err)
-			unlock(s, h)
+			s.unlock(h)
 		},
 		"local handoff": func(s scene, l rlock.Locker) {
 			h := take(s, s.Ctx, l, atLeast)
 			w := queue(s, s.Ctx, l, rlock.Wait(minHold/2))
-			unlock(s, h)
+			s.unlock(h)
 			require.ErrorIs(s, w.result(), holdfast.ErrNotAcquired)
 		},
 	} {
 		playAs(t, subtest, func(s scene) {
 			l := s.Connect().Lock(lockName)
-			unlock(s, take(s, s.Ctx, l))
+			s.unlock(take(s, s.Ctx, l))
 			began := time.Now()
 			use(s, l)
 			queue(s, s.Ctx, s.Connect().Lock(lockName)).granted()
@@ -71,12 +71,12 @@ func TestLocalHandoffRespectsAtLeast(t *testing.T) {
 	for _, kind := range []string{"Lock", "Fenced", "Write"} {
 		playAs(t, kind+"/of the holder", func(s scene) {
 			l := contractKinds[kind].lock(process{s.Connect()}, lockName)
-			unlock(s, take(s, s.Ctx, l))
+			s.unlock(take(s, s.Ctx, l))
 			began := time.Now()
 			h := take(s, s.Ctx, l, rlock.AtLeast(minHold))
 			w := start(s, s.Ctx, l)
 			synctest.Wait()
-			unlock(s, h)
+			s.unlock(h)
 			w.granted()
 			s.RequireElapsed(began, minHold, 5, "the local waiter acquired")
 		})
@@ -86,8 +86,8 @@ func TestLocalHandoffRespectsAtLeast(t *testing.T) {
 			w := start(s, s.Ctx, l, rlock.AtLeast(minHold))
 			synctest.Wait()
 			began := time.Now()
-			unlock(s, h)
-			unlock(s, w.granted())
+			s.unlock(h)
+			s.unlock(w.granted())
 			queue(s, s.Ctx, contractKinds[kind].lock(process{s.Connect()}, lockName)).granted()
 			s.RequireElapsed(began, minHold, 5, "the next process acquired")
 		})

@@ -49,10 +49,10 @@ func TestUnlockWakesTheWaiter(t *testing.T) {
 			h := take(s, s.Ctx, k.ours)
 			w := queue(s, s.Ctx, l)
 			released := time.Now()
-			unlock(s, h)
+			s.unlock(h)
 			h = w.granted()
 			k.requireWoken(released, 0, 2, "the waiter acquired")
-			unlock(s, h)
+			s.unlock(h)
 			time.Sleep(settle)
 		}
 		requireNothingLeft(s)
@@ -73,10 +73,8 @@ func TestForceUnlockWakesTheWaiter(t *testing.T) {
 }
 
 func TestEachUnlockWakesTheNextProcess(t *testing.T) {
-	eachKind(t, func(s scene, k *trial) {
-		if k.rivalShares || k.backoff > 0 {
-			return // readers and waiters that poll have no order
-		}
+	lacksOrder := func(k kind) bool { return k.rivalShares || k.backoff > 0 } // readers, and waiters that poll
+	eachKindBut(t, lacksOrder, func(s scene, k *trial) {
 		h := take(s, s.Ctx, k.ours)
 		var waiters []*waiter
 		for range 3 {
@@ -84,7 +82,7 @@ func TestEachUnlockWakesTheNextProcess(t *testing.T) {
 		}
 		for _, w := range waiters {
 			released := time.Now()
-			unlock(s, h)
+			s.unlock(h)
 			h = w.granted()
 			k.requireAfter(released, 0, 3, "the next waiter acquired")
 			time.Sleep(settle)
@@ -125,7 +123,7 @@ func TestWaitEndsWithItsContext(t *testing.T) {
 		cancel()
 		require.ErrorIs(s, w.result(), context.Canceled)
 		k.requireAfter(canceled, 0, 0, "the call failed")
-		unlock(s, h)
+		s.unlock(h)
 		time.Sleep(settle)
 		requireNothingLeft(s)
 	})
@@ -138,7 +136,7 @@ func TestFixedLeaseExpires(t *testing.T) {
 			began, owner := time.Now(), holdfast.WithOwner(s.Ctx)
 			h := take(s, owner, k.ours, rlock.Lease(short))
 			w := queue(s, s.Ctx, l)
-			requireLost(s, h)
+			awaitLoss(s, h)
 			k.requireAfter(began, short-shortMargin, 0, "the hold ended")
 			next := w.granted()
 			k.requireWoken(began, short, 4, "the waiter acquired")
@@ -146,7 +144,7 @@ func TestFixedLeaseExpires(t *testing.T) {
 				require.ErrorIs(s, err, holdfast.ErrNotHeld)
 				require.ErrorIs(s, err, holdfast.ErrLost)
 			}
-			unlock(s, next)
+			s.unlock(next)
 			time.Sleep(settle)
 		}
 	})
@@ -168,7 +166,7 @@ func TestExtendPostponesTheExpiry(t *testing.T) {
 		w := queue(s, s.Ctx, k.theirs)
 		extended := time.Now()
 		require.NoError(s, h.Extend(s.Ctx, short))
-		requireLost(s, h)
+		awaitLoss(s, h)
 		k.requireAfter(extended, short-shortMargin, 0, "the hold ended")
 		w.granted()
 		k.requireWoken(extended, short, 4, "the waiter acquired")
@@ -180,11 +178,11 @@ func TestNestedHoldHasItsOwnLease(t *testing.T) {
 		outer := take(s, s.Ctx, k.ours)
 		time.Sleep(settle)
 		began := time.Now()
-		requireLost(s, take(s, outer.Context(), k.ours, rlock.Lease(short)))
+		awaitLoss(s, take(s, outer.Context(), k.ours, rlock.Lease(short)))
 		k.requireAfter(began, short-shortMargin, 0, "the nested hold ended")
 		require.NoError(s, outer.Context().Err())
 		requireBusy(s, s.Ctx, k.theirs)
-		unlock(s, outer)
+		s.unlock(outer)
 		time.Sleep(shortMargin + settle)
 		requireNothingLeft(s)
 	})
@@ -203,7 +201,7 @@ func TestLeaseIsRenewedUntilTheRelease(t *testing.T) {
 		time.Sleep(3 * lease)
 		require.NoError(s, h.Context().Err())
 		requireBusy(s, s.Ctx, k.theirs)
-		unlock(s, h)
+		s.unlock(h)
 		times := renewals()
 		require.InDelta(s, 9, len(times), 1)
 		for _, at := range times {
@@ -216,17 +214,15 @@ func TestLeaseIsRenewedUntilTheRelease(t *testing.T) {
 }
 
 func TestResumedHoldIsRenewed(t *testing.T) {
-	eachKind(t, func(s scene, k *trial) {
-		if k.servers > 1 {
-			return // a quorum can't detach
-		}
+	cannotDetach := func(k kind) bool { return k.servers > 1 } // a quorum
+	eachKindBut(t, cannotDetach, func(s scene, k *trial) {
 		handle, err := take(s, s.Ctx, k.ours).Detach()
 		require.NoError(s, err)
 		h, err := k.them[0].Resume(s.Ctx, handle)
 		require.NoError(s, err)
 		time.Sleep(2 * lease)
 		requireBusy(s, s.Ctx, k.local)
-		unlock(s, h)
+		s.unlock(h)
 	})
 }
 
@@ -266,11 +262,11 @@ func TestRenewalDetectsALoss(t *testing.T) {
 		require.NoError(s, err)
 		require.True(s, opened)
 		next := take(s, s.Ctx, k.theirs, rlock.Lease(time.Hour))
-		requireLost(s, h)
+		awaitLoss(s, h)
 		require.NotEmpty(s, renewals())
 		k.requireAfter(renewals()[0], 0, 1, "the hold ended")
 		require.ErrorIs(s, h.Unlock(s.Ctx), holdfast.ErrLost)
-		unlock(s, next)
+		s.unlock(next)
 	})
 }
 
@@ -285,7 +281,7 @@ func TestPartitionedHolderIsNotifiedFirst(t *testing.T) {
 		}
 		time.Sleep(lease - time.Second)
 		w := queue(s, s.Ctx, k.theirs)
-		requireLost(s, h)
+		awaitLoss(s, h)
 		k.requireAfter(began, lease-margin, 1, "the hold ended")
 		next := w.granted()
 		k.requireWoken(began, lease, 4, "the waiter acquired")
@@ -294,7 +290,7 @@ func TestPartitionedHolderIsNotifiedFirst(t *testing.T) {
 		}
 		require.ErrorIs(s, h.Unlock(s.Ctx), holdfast.ErrLost)
 		time.Sleep(time.Second)
-		unlock(s, next)
+		s.unlock(next)
 	})
 }
 
@@ -302,7 +298,7 @@ func TestPartitionedHolderIsNotifiedFirst(t *testing.T) {
 func TestAtLeastKeepsTheLockReserved(t *testing.T) {
 	eachKind(t, func(s scene, k *trial) {
 		began, owner := time.Now(), holdfast.WithOwner(s.Ctx)
-		unlock(s, take(s, owner, k.ours, rlock.AtLeast(short)))
+		s.unlock(take(s, owner, k.ours, rlock.AtLeast(short)))
 		k.requireAfter(began, 0, 2, "Unlock returned")
 		requireBusy(s, owner, k.local)
 		count, err := k.ours.HoldCount(owner)
@@ -363,7 +359,7 @@ func TestClientLeavesTheQueueWhenItsLastCallerGivesUp(t *testing.T) {
 				require.EqualValues(s, 1, tickets(), "a caller still waits")
 				leave()
 				require.Zero(s, tickets())
-				unlock(s, h)
+				s.unlock(h)
 			})
 		}
 	}
@@ -377,10 +373,10 @@ func TestFreeLockCostsTwoCommands(t *testing.T) {
 			rdb, sent := s.Dial(0, bubble.RoundTrip), &redistest.CommandCounter{}
 			rdb.AddHook(sent)
 			l := contractKinds[kind].lock(process{s.Client(rdb)}, lockName)
-			unlock(s, take(s, s.Ctx, l)) // connects, and learns the server's time
+			s.unlock(take(s, s.Ctx, l)) // connects, and learns the server's time
 			sent.Reset()
 			for range pairs {
-				unlock(s, start(s, s.Ctx, l).granted())
+				s.unlock(start(s, s.Ctx, l).granted())
 			}
 			time.Sleep(settle)
 			require.EqualValues(s, 2*pairs, sent.Total())

@@ -78,7 +78,7 @@ func TestReleaseDuringAnAttemptCausesARetry(t *testing.T) {
 		once(s, p, "acquire.lua", faultproxy.Pass)
 		once(s, p, "acquire.lua", faultproxy.HoldReply(reply)) // sent once the subscription is confirmed
 		w := queue(s, s.Ctx, s.Client(rdb).RWLock(lockName).Read())
-		unlock(s, h)
+		s.unlock(h)
 		time.Sleep(settle)
 		replied := time.Now()
 		close(reply)
@@ -96,7 +96,7 @@ func TestUnlockSucceedsIfAHookRetriesIt(t *testing.T) {
 			s.Redis(c).AddHook(redistest.RetryHook{})
 			h := take(s, s.Ctx, contractKinds[kind].lock(process{c}, lockName))
 			p.Add(faultproxy.Rule{Match: faultproxy.Cmd("evalsha"), Times: 1, Do: faultproxy.CloseAfterForward})
-			unlock(s, h)
+			s.unlock(h)
 			requireNothingLeft(s)
 		})
 	}
@@ -108,13 +108,13 @@ func TestCanceledAcquireThatAHookRetriesLeavesNothing(t *testing.T) {
 		playAs(t, kind, func(s scene) {
 			p, c := connectVia(s)
 			l := contractKinds[kind].lock(process{c}, lockName)
-			unlock(s, take(s, s.Ctx, l))
+			s.unlock(take(s, s.Ctx, l))
 			ctx, cancel := context.WithCancel(s.Ctx)
 			defer cancel()
 			s.Redis(c).AddHook(redistest.RetryHook{BeforeRetry: cancel})
 			p.Add(faultproxy.Rule{Match: faultproxy.Cmd("evalsha"), Times: 1, Do: faultproxy.CloseAfterForward})
 			if h, err := l.TryLock(ctx); err == nil { // a caller that sends its own command may get the grant
-				unlock(s, h)
+				s.unlock(h)
 			}
 			time.Sleep(settle)
 			requireNothingLeft(s)

@@ -48,11 +48,6 @@ func take(s scene, ctx context.Context, l rlock.Locker, opts ...rlock.Option) *r
 	return h
 }
 
-func unlock(s scene, h *rlock.Hold) {
-	s.Helper()
-	require.NoError(s, h.Unlock(s.Ctx))
-}
-
 func requireBusy(s scene, ctx context.Context, l rlock.Locker, opts ...rlock.Option) {
 	s.Helper()
 	_, err := l.TryLock(ctx, opts...)

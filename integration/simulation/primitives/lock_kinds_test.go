@@ -66,8 +66,17 @@ type trial struct {
 // eachKind runs f for every kind of lock. The processes have their connections and know the servers' clocks.
 func eachKind(t *testing.T, f func(s scene, k *trial)) {
 	t.Helper()
+	eachKindBut(t, func(kind) bool { return false }, f)
+}
+
+// eachKindBut is eachKind without the kinds that lack what f tests.
+func eachKindBut(t *testing.T, lacks func(kind) bool, f func(s scene, k *trial)) {
+	t.Helper()
 	t.Parallel()
 	for kindName, k := range contractKinds {
+		if lacks(k) {
+			continue
+		}
 		t.Run(kindName, func(t *testing.T) {
 			t.Parallel()
 			if k.rival == nil {
@@ -76,7 +85,7 @@ func eachKind(t *testing.T, f func(s scene, k *trial)) {
 			playSeriallyOn(t, max(k.servers, 1), func(s scene) {
 				us, them := s.Process(bubble.RoundTrip), s.Process(bubble.RoundTrip)
 				for _, p := range []process{us, them} {
-					unlock(s, take(s, s.Ctx, k.lock(p, "warm")))
+					s.unlock(take(s, s.Ctx, k.lock(p, "warm")))
 					time.Sleep(settle)
 				}
 				f(s, &trial{s, k, us, them, k.lock(us, lockName), k.rival(us, lockName), k.rival(them, lockName)})
@@ -97,8 +106,8 @@ func (k *trial) requireWoken(start time.Time, want time.Duration, calls int, wha
 	k.RequireElapsed(start, want, calls*max(k.steps, 1)+int(k.backoff/bubble.RoundTrip), what)
 }
 
-// requireLost blocks until h ends, and requires that it was lost.
-func requireLost(s scene, h *rlock.Hold) {
+// awaitLoss blocks until h ends, and requires that it was lost.
+func awaitLoss(s scene, h *rlock.Hold) {
 	s.Helper()
 	redistest.Receive(s, h.Context().Done(), "the hold ends")
 	require.ErrorIs(s, context.Cause(h.Context()), holdfast.ErrLost)

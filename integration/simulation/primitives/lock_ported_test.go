@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -91,12 +90,6 @@ func (l *logBuffer) aboutIsHeld() (lines []string) {
 	return lines
 }
 
-// nextLine returns the line after its call, as a log shows it.
-func nextLine() string {
-	_, _, line, _ := runtime.Caller(1)
-	return fmt.Sprint("primitives/lock_ported_test.go:", line+1)
-}
-
 // Keep the hold, defer its Unlock, and pass on its context.
 func TestTaughtFormIsRightInEveryLayer(t *testing.T) {
 	t.Parallel()
@@ -163,10 +156,10 @@ func TestLiteralFinallyWithoutAnOwnerIsLoggedOnce(t *testing.T) {
 					for range 2 {
 						orders++
 						l := k.lock(p, fmt.Sprint("order:", orders))
-						taken = nextLine()
+						taken = lineBelow()
 						_, err := l.Lock(ctx)
 						assert.NoError(s, err)
-						asked = nextLine()
+						asked = lineBelow()
 						held, _ := l.IsHeld(ctx) // the idiom ignores the error
 						assert.Equal(s, caller.hasOwner, held)
 					}
@@ -263,7 +256,7 @@ func TestReentryDoesNotExtendAFixedLease(t *testing.T) {
 		outer := take(s, s.Ctx, l, rlock.Lease(fixed))
 		time.Sleep(fixed / 2)
 		inner := take(s, outer.Context(), l, rlock.Lease(fixed))
-		requireLost(s, outer)
+		awaitLoss(s, outer)
 		require.Less(s, time.Since(start), fixed)
 		require.ErrorIs(s, context.Cause(inner.Context()), holdfast.ErrLost)
 	})

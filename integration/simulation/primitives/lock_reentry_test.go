@@ -59,8 +59,8 @@ func TestOlderContextFailsWithADeadlockHint(t *testing.T) {
 			defer cancel()
 			_, err = l.Lock(ctx)
 			requireHint(err, context.DeadlineExceeded)
-			unlock(s, inner)
-			unlock(s, take(s, outer.Context(), l))
+			s.unlock(inner)
+			s.unlock(take(s, outer.Context(), l))
 		})
 	}
 }
@@ -77,7 +77,7 @@ func TestSelfDeadlockIsLogged(t *testing.T) {
 		require.False(s, logged(log, "waiting for itself"))
 		time.Sleep(2 * time.Nanosecond)
 		require.True(s, logged(log, "level=WARN", "waiting for itself", site))
-		unlock(s, inner)
+		s.unlock(inner)
 		w.granted()
 	})
 }

@@ -18,11 +18,8 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// The defaults of a client.
-const (
-	// renewalSlack is the least time between two scans of the leases. A renewal that is due in between waits.
-	renewalSlack = renewal / 64
-)
+// renewalSlack is the least time between two scans of the leases. A renewal that is due in between waits.
+const renewalSlack = renewal / 64
 
 // brief is a wait that ends before its client reports it. A report may occupy the idle connection, and cost the next
 // attempt two more round trips.

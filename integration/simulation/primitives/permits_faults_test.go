@@ -85,7 +85,7 @@ func TestReleaseContinuesInTheBackground(t *testing.T) {
 		require.ErrorIs(s, g.Release(s.Ctx), holdfast.ErrUncertain)
 		s.RequireElapsed(start, commandTimeout, 0, "the release returned")
 		start = time.Now()
-		err := g.Release(within(s, time.Second))
+		err := g.Release(s.timeout(time.Second))
 		require.ErrorIs(s, err, holdfast.ErrUncertain)
 		require.ErrorIs(s, err, context.DeadlineExceeded)
 		s.RequireElapsed(start, time.Second, 0, "the release with a deadline returned")
@@ -103,7 +103,7 @@ func TestMissingReplyIsNeverReportedAsBusy(t *testing.T) {
 		p, c := s.ConnectVia()
 		g := k.New(c, name, 1)
 		p.Refuse(true)
-		deadline := g.Wait(within(s, time.Second))
+		deadline := g.Wait(s.timeout(time.Second))
 		require.ErrorIs(s, deadline, context.DeadlineExceeded)
 		for _, err := range []error{deadline, g.Try(s.Ctx), g.Try(s.Ctx, holdfast.Wait(time.Second))} {
 			require.ErrorIs(s, err, holdfast.ErrUnavailable)
@@ -131,7 +131,7 @@ func TestStuckRequestBlocksNoCaller(t *testing.T) {
 			start := time.Now()
 			var callers []<-chan error
 			for range 3 {
-				callers = append(callers, permittest.Start(within(s, settle), g.Wait))
+				callers = append(callers, permittest.Start(s.timeout(settle), g.Wait))
 			}
 			for _, done := range callers {
 				require.ErrorIs(s, <-done, context.DeadlineExceeded)

@@ -12,12 +12,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/permittest"
 )
 
-// The defaults of a client.
 const (
 	limiterPoll = poll * 4 / 5
-)
-
-const (
 	// name is the name of a test's primitive.
 	name = "n"
 	// connecting is how many round trips a new connection takes before its first command.
@@ -28,7 +24,7 @@ const (
 func playPermits(t *testing.T, test func(s scene)) {
 	t.Helper()
 	play(t, func(s scene) {
-		s.Ctx = within(s, 5*time.Minute) // a waiter that hangs would poll for a day
+		s.Ctx = s.timeout(5 * time.Minute) // a waiter that hangs would poll for a day
 		test(s)
 	})
 }
@@ -49,13 +45,6 @@ func blocked(ctx context.Context, s scene, call permittest.Call) <-chan error {
 	time.Sleep(settle)
 	require.Empty(s, done, "the call doesn't block")
 	return done
-}
-
-// within returns a context that ends after d.
-func within(s scene, d time.Duration) context.Context {
-	ctx, cancel := context.WithTimeout(s.Ctx, d)
-	s.Cleanup(cancel)
-	return ctx
 }
 
 // number returns the result of a query, which must succeed.

@@ -75,7 +75,7 @@ func TestUndoneResumeRestoresTheExpiry(t *testing.T) {
 			require.ErrorIs(s, bubble.ErrOf(unreplicated.Resume(s.Ctx, handle)), holdfast.ErrNotReplicated)
 			require.EqualValues(s, expiry, bubble.Val(s, s.Admin.ZScore(s.Ctx, set, id)))
 
-			require.Error(s, bubble.ErrOf(canceled.Resume(within(s, bubble.RoundTrip/2), handle)))
+			require.Error(s, bubble.ErrOf(canceled.Resume(s.timeout(bubble.RoundTrip/2), handle)))
 			time.Sleep(settle)
 			require.EqualValues(s, expiry, bubble.Val(s, s.Admin.ZScore(s.Ctx, set, id)))
 		}

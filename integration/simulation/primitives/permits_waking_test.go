@@ -37,7 +37,7 @@ func TestReleaseWakesAWaiterAtOnce(t *testing.T) {
 
 func TestWaiterDeletesItsRecordOnlyAfterItsWait(t *testing.T) {
 	withQueue := slices.DeleteFunc(slices.Clone(permittest.Kinds), func(k permittest.Kind) bool { return !k.HasPermits })
-	eachPermitKind(t, withQueue, func(s scene, k permittest.Kind) {
+	eachPermitKind(t, withQuota(withQueue), func(s scene, k permittest.Kind) {
 		holder := k.Full(s, s.Connect(holdfast.WithLease(time.Hour)), name, 1)
 		p, c := s.ConnectVia()
 		deletions := p.Add(faultproxy.Rule{Match: s.sending("forget.lua")})
@@ -46,7 +46,7 @@ func TestWaiterDeletesItsRecordOnlyAfterItsWait(t *testing.T) {
 			func(giveUp context.CancelFunc) { giveUp() },
 			func(context.CancelFunc) { require.NoError(s, holder.Release(s.Ctx)) },
 		} {
-			ctx, giveUp := context.WithCancel(s.Ctx)
+			ctx, giveUp := context.WithCancel(context.WithoutCancel(s.Ctx)) // with a deadline, a quota would refuse at once
 			s.Cleanup(giveUp)
 			done := blocked(ctx, s, waiter.Wait)
 			time.Sleep(3 * poll)
@@ -95,7 +95,7 @@ func TestWaitEndsOnTime(t *testing.T) {
 	eachPermitKind(t, permittest.Kinds, func(s scene, k permittest.Kind) {
 		g := k.Full(s, s.Connect(), name, 1)
 		start := time.Now()
-		require.ErrorIs(s, g.Wait(within(s, time.Second)), context.DeadlineExceeded)
+		require.ErrorIs(s, g.Wait(s.timeout(time.Second)), context.DeadlineExceeded)
 		s.RequireElapsed(start, time.Second, 0, "the deadline ended the wait")
 
 		time.Sleep(settle)

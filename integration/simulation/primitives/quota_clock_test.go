@@ -33,7 +33,7 @@ func TestQuotaServesAfterItsClockIsSetBack(t *testing.T) {
 }
 
 func TestCalendarsStartAgainAtTheirBoundariesForYears(t *testing.T) {
-	playLong(t, func(s scene) {
+	play(t, func(s scene) {
 		s.Ctx = s.Context()
 		c, berlin := s.Connect(), must(time.LoadLocation("Europe/Berlin"))
 		day := c.Quota("day", rquota.Day("a", 2, berlin))
@@ -72,7 +72,7 @@ func TestServersClockDecidesTheDay(t *testing.T) {
 }
 
 func TestChangingZonesGivesOneBudgetADay(t *testing.T) {
-	playLong(t, func(s scene) {
+	play(t, func(s scene) {
 		s.Ctx = s.Context()
 		c, last := s.Connect(), time.Time{}
 		time.Sleep(8 * time.Hour) // a day begins in the first zone
@@ -96,7 +96,7 @@ func TestResetThatIsAnnouncedAfterAChangeOfCalendarHappens(t *testing.T) {
 	for kind, changed := range map[string]rquota.Limit{"from the 25th": from(25), "from the 2nd": from(2), "east": month(1), "west": month(-1)} {
 		for _, changeAt := range []time.Duration{oneDay, 26 * oneDay} {
 			t.Run(fmt.Sprint(kind, " after ", changeAt), func(t *testing.T) {
-				playLong(t, func(s scene) {
+				play(t, func(s scene) {
 					s.Ctx = s.Context()
 					c, begin := s.Connect(), time.Now()
 					// call charges the quota, and sleeps until the next call. One of each day is between the zones' midnights.
@@ -131,7 +131,7 @@ func TestResetThatIsAnnouncedAfterAChangeOfCalendarHappens(t *testing.T) {
 }
 
 func TestChoosingZonesAtMostDoublesTheBudget(t *testing.T) {
-	playLong(t, func(s scene) {
+	play(t, func(s scene) {
 		s.Ctx = s.Context()
 		const days = 5
 		c, passed := s.Connect(), 0
@@ -148,7 +148,7 @@ func TestChoosingZonesAtMostDoublesTheBudget(t *testing.T) {
 }
 
 func TestSettlingAGrantOfAnEarlierZoneKeepsTheReset(t *testing.T) {
-	playLong(t, func(s scene) {
+	play(t, func(s scene) {
 		s.Ctx = s.Context()
 		c := s.Connect()
 		grant := must(c.Quota(name, rquota.Day("a", 5, time.UTC)).Acquire(s.Ctx))

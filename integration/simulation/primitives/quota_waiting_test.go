@@ -16,13 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/rquota"
 )
 
-// playLong is play for a story of hours. Its clients should have rarely.
-func playLong(t *testing.T, test func(s scene)) {
-	t.Helper()
-	play(t, test)
-}
-
-// rarely keeps the waiters of such a story from sending thousands of commands.
+// rarely keeps the waiters of a story of hours from sending thousands of commands.
 var rarely = []holdfast.Option{holdfast.WithPollFallback(10 * time.Minute), holdfast.WithoutReports()}
 
 func tokens(n int64) rquota.Amount { return rquota.Cost("tokens", n) }
@@ -53,7 +47,7 @@ func useUp(s scene, q *rquota.Quota, costs ...rquota.Amount) (n int) {
 }
 
 func TestRestartsDoNotWasteAQuota(t *testing.T) {
-	playLong(t, func(s scene) {
+	play(t, func(s scene) {
 		limit := rquota.Rate("calls", 100, time.Hour).Burst(1)
 		for range 4 {
 			c := s.Connect(rarely...)
@@ -68,7 +62,7 @@ func TestRestartsDoNotWasteAQuota(t *testing.T) {
 }
 
 func TestCallersThatGiveUpBeforeMidnightCostNothing(t *testing.T) {
-	playLong(t, func(s scene) {
+	play(t, func(s scene) {
 		q := s.Connect().Quota(name, rquota.Day("day", 10, time.UTC))
 		time.Sleep(24*time.Hour - time.Minute - time.Since(time.Now().Truncate(24*time.Hour)))
 		s.Ctx = s.Context()
@@ -183,7 +177,7 @@ func TestRaisedPlanPassesTheWaitersOfTheOldOne(t *testing.T) {
 }
 
 func TestCallersOfAClientPassAQuotaInOrder(t *testing.T) {
-	playLong(t, func(s scene) {
+	play(t, func(s scene) {
 		q, start := s.Connect(rarely...).Quota(name, rquota.Window("hour", 2, time.Hour)), time.Now()
 		var calls sync.WaitGroup
 		for i := range 30 {
@@ -205,7 +199,7 @@ func TestCallThatCannotBeServedInTimeFailsAsBusy(t *testing.T) {
 		requireTooLate := func(q *rquota.Quota, cost int64, timeout, after time.Duration) {
 			s.Helper()
 			start := time.Now()
-			_, err := q.Acquire(within(s, timeout), tokens(cost))
+			_, err := q.Acquire(s.timeout(timeout), tokens(cost))
 			require.ErrorIs(s, err, context.DeadlineExceeded)
 			require.ErrorAs(s, err, new(*holdfast.NotAcquiredError))
 			s.RequireElapsed(start, after, 3+connecting, "the call failed")
@@ -216,7 +210,7 @@ func TestCallThatCannotBeServedInTimeFailsAsBusy(t *testing.T) {
 		requireTooLate(other, 1, 10*time.Second, 0)
 		require.NoError(s, <-blocker)
 
-		_, wait := crowd(within(s, 20*time.Second), q, 100, ignoreGrant)
+		_, wait := crowd(s.timeout(20*time.Second), q, 100, ignoreGrant)
 		defer wait()
 		time.Sleep(settle)
 		// Each of the calls ahead might leave, so it is certain only when the next token is due after the deadline.
@@ -258,7 +252,7 @@ func TestDelayedDuplicateOfAResetErasesNothing(t *testing.T) {
 
 func TestCallsThatAreChargedAheadDoNotBlockARaisedPlan(t *testing.T) {
 	playPermits(t, func(s scene) {
-		_, wait := crowd(within(s, time.Second), s.Connect().Quota(name, rquota.Rate("a", 200, time.Second).Burst(5)), 300, ignoreGrant)
+		_, wait := crowd(s.timeout(time.Second), s.Connect().Quota(name, rquota.Rate("a", 200, time.Second).Burst(5)), 300, ignoreGrant)
 		defer wait()
 		raised := s.Connect().Quota(name, rquota.Rate("a", 100_000, time.Second))
 		for range 20 {

@@ -47,7 +47,7 @@ func TestWriterThatGivesUpUnblocksReaders(t *testing.T) {
 			take(s, as(s, "a"), l)
 			leave := g.queue(s, c, c.RWLock(lockName).Write())
 			requireBusy(s, as(s, "b"), l)
-			unlock(s, take(s, as(s, "a"), l))
+			s.unlock(take(s, as(s, "a"), l))
 			local, remote := queue(s, as(s, "b"), l), queue(s, s.Ctx, reader(s))
 			left := leave()
 			local.granted()
@@ -102,7 +102,7 @@ func TestDeadReaderDelaysTheNextWriterByTheReadPhase(t *testing.T) {
 		next := queue(s, s.Ctx, writer(s))
 		s.Kill(dead)
 		released := time.Now()
-		unlock(s, h)
+		s.unlock(h)
 		next.granted()
 		s.RequireElapsed(released, readPhase, 5, "the writer acquired")
 	})
@@ -116,11 +116,11 @@ func TestReadersGoBeforeTheNextWriter(t *testing.T) {
 		next := queue(s, s.Ctx, b.Write())
 		r1, r2 := queue(s, s.Ctx, a.Read()), queue(s, s.Ctx, b.Read())
 		released := time.Now()
-		unlock(s, h)
+		s.unlock(h)
 		h1, h2 := r1.granted(), r2.granted()
 		s.RequireElapsed(released, 0, 4, "the readers acquired")
 		requireBusy(s, s.Ctx, a.Read())
-		unlock(s, h1)
+		s.unlock(h1)
 		time.Sleep(settle)
 		next.requireBlocked()
 		requireServed(s, h2, next)
@@ -157,7 +157,7 @@ func TestNobodyStarves(t *testing.T) {
 				began := time.Now()
 				h := start(s, s.Ctx, k.rival(ps[0], lockName)).granted()
 				require.Less(s, time.Since(began), hold+6*bubble.RoundTrip)
-				unlock(s, h)
+				s.unlock(h)
 			}
 		})
 	}
@@ -175,13 +175,13 @@ func TestDowngradeWakesReaders(t *testing.T) {
 			local, remote := queue(s, s.Ctx, rw.Read()), queue(s, s.Ctx, reader(s))
 			if !expires {
 				ended = time.Now()
-				unlock(s, w)
+				s.unlock(w)
 			}
 			holds := []*rlock.Hold{local.granted(), remote.granted()}
 			s.RequireElapsed(ended, 0, 3, "the readers acquired")
 			require.Equal(s, expires, errors.Is(w.Unlock(s.Ctx), holdfast.ErrLost))
 			for _, h := range holds {
-				unlock(s, h)
+				s.unlock(h)
 			}
 			requireBusy(s, s.Ctx, writer(s))
 			requireServed(s, r)
@@ -202,7 +202,7 @@ func TestReadersAreRenewedOneByOne(t *testing.T) {
 		time.Sleep(2 * lease)
 		w := queue(s, s.Ctx, writer(s))
 		for _, h := range holds[1:] {
-			unlock(s, h)
+			s.unlock(h)
 		}
 		time.Sleep(settle)
 		w.requireBlocked()
@@ -219,7 +219,7 @@ func TestLostReadHoldIsReported(t *testing.T) {
 		began := time.Now()
 		b := take(s, s.Ctx, reader(s))
 		require.NoError(s, s.Admin.Del(s.Ctx, leaseKey(a)).Err())
-		requireLost(s, a)
+		awaitLoss(s, a)
 		require.InDelta(s, period, time.Since(began), float64(tick))
 		requireServed(s, b)
 	})

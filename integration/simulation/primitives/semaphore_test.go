@@ -299,7 +299,7 @@ func TestAcquireNWaitsThroughAnOutage(t *testing.T) {
 			return proxy.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.DropRequest})
 		}
 		outage, start := beginOutage(), time.Now()
-		require.ErrorIs(s, taking(e, many)(within(s, time.Second)), context.DeadlineExceeded)
+		require.ErrorIs(s, taking(e, many)(s.timeout(time.Second)), context.DeadlineExceeded)
 		s.RequireElapsed(start, time.Second+100*time.Millisecond, 0, "the call gave up") // it waits so long for its release
 		outage.Remove()
 		time.Sleep(lease / 2)
@@ -331,13 +331,13 @@ func TestUnresponsiveServerBlocksNoCaller(t *testing.T) {
 		proxy.Blackhole(true)
 
 		start := time.Now()
-		require.ErrorIs(s, e.Release(within(s, time.Second), ids[1:]...), holdfast.ErrUncertain)
+		require.ErrorIs(s, e.Release(s.timeout(time.Second), ids[1:]...), holdfast.ErrUncertain)
 		s.RequireElapsed(start, time.Second, 0, "Release returned")
 		start = time.Now()
 		require.Error(s, bubble.ErrOf(e.Resume(s.Ctx, ids[0], rsemaphore.Wait(time.Second))))
 		s.RequireElapsed(start, time.Second, 0, "Resume returned")
 		start = time.Now()
-		require.ErrorIs(s, c.Shutdown(within(s, time.Second)), holdfast.ErrUncertain)
+		require.ErrorIs(s, c.Shutdown(s.timeout(time.Second)), holdfast.ErrUncertain)
 		s.RequireElapsed(start, time.Second+50*time.Millisecond, 0, "Shutdown returned") // it waits so long for its goroutines
 	})
 }
@@ -386,7 +386,7 @@ func TestCanceledResumeOfAPermitCanBeRetried(t *testing.T) {
 		deliver := make(chan struct{})
 		proxy.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.HoldReply(deliver)})
 		for _, text := range []string{handle, handle, p.ID()} {
-			require.ErrorIs(s, bubble.ErrOf(e.Resume(within(s, settle), text)), context.DeadlineExceeded)
+			require.ErrorIs(s, bubble.ErrOf(e.Resume(s.timeout(settle), text)), context.DeadlineExceeded)
 		}
 		done := blocked(s.Ctx, s, func(ctx context.Context) (err error) {
 			p, err = e.Resume(ctx, handle)

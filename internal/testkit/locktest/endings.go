@@ -13,18 +13,21 @@ import (
 )
 
 func neverShortened(t *testing.T, k Kind) {
-	if k.NonReentrant {
-		return // there is no inner hold
-	}
 	l := k.New(t)(name(t))
 	outer, err := l.Lock(t.Context())
 	require.NoError(t, err)
 	inner, err := l.Lock(outer.Context(), rlock.Lease(redistest.Never/2))
-	require.NoError(t, err)
+	if k.NonReentrant {
+		require.ErrorIs(t, err, errs.ErrReentry)
+	} else {
+		require.NoError(t, err)
+	}
 	ttl, err := l.TTL(t.Context())
 	require.NoError(t, err)
 	require.Greater(t, ttl, redistest.Never-redistest.Hang)
-	require.NoError(t, inner.Unlock(t.Context()))
+	if inner != nil {
+		require.NoError(t, inner.Unlock(t.Context()))
+	}
 	require.NoError(t, outer.Unlock(t.Context()))
 }
 
