@@ -13,7 +13,7 @@ test: ## run the product's tests (installs redis-server if possible)
 	@scripts/test.sh
 
 flakes: ## repeat tests ROUNDS times (10), shuffled and with the race detector, and count the failures of each; PKGS selects packages, RUN tests
-	@scripts/flakes.sh $(if $(RUN),-run '$(RUN)')
+	@scripts/flakes.sh $(if $(value RUN),-run '$(value RUN)')
 
 verify: ## run every check (.ci/run is the shorter gate); PART="lint faults" selects parts, and scripts/verify.sh --list names them
 	@scripts/verify.sh $(PART)
@@ -35,11 +35,11 @@ simulate-faults: ## check that the tests and the simulation detect known bugs, o
 	@scripts/faults.sh $(FAULTS)
 
 load: ## test locks, semaphores and limiters under steady load, a blip and overload, in fake time; RUN=fair/overload selects
-	@go test -count=1 -v -run '^TestLoad$$/$(RUN)' ./integration/simulation/load
+	@go test -count=1 -v -run '^TestLoad$$/$(value RUN)' ./integration/simulation/load
 
 bench: ## measure how the client's cost grows, and what a free lock costs; BENCH=regexp selects, e.g. make bench BENCH=Scaling
 	@scripts/test.sh --setup
-	@go test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -timeout 30m ./test/bench
+	@go test -run '^$$' -bench '$(value BENCH)' -benchtime $(BENCHTIME) -timeout 30m ./test/bench
 
 demo-svg: ## regenerate the README's animation from the demo's output
 	@go run ./cmd/holdfast demo | go run ./test/tools recording > docs/demo.svg
@@ -53,21 +53,21 @@ llms: ## regenerate llms.txt, for coding assistants, from the code
 
 bench-peers: ## compare with other libraries (6 minutes); writes docs/benchmarks.md and its chart; ROUNDS=1 is a short run; RUN=Allow prints a part instead
 	@scripts/test.sh --setup
-	@go run ./test/bench/peers -rounds $(or $(ROUNDS),9) $(if $(RUN),-run '$(RUN)',-out docs)
+	@go run ./test/bench/peers -rounds $(or $(ROUNDS),9) $(if $(value RUN),-run '$(value RUN)',-out docs)
 
 bench-load: ## compare latency and served against offered rate through a 2 ms link (5 minutes); writes its sections of docs/benchmarks.md and a chart; RUN=names/2ms, WINDOW=5s or PROFILE=folder prints rows instead
 	@scripts/test.sh --setup
-	@go run ./test/bench/peers -load $(if $(RUN),-run '$(RUN)') $(if $(WINDOW),-time '$(WINDOW)') $(if $(PROFILE),-profile '$(PROFILE)') \
-		$(if $(RUN)$(WINDOW)$(PROFILE),,-out docs)
+	@go run ./test/bench/peers -load $(if $(value RUN),-run '$(value RUN)') $(if $(WINDOW),-time '$(WINDOW)') $(if $(PROFILE),-profile '$(PROFILE)') \
+		$(if $(value RUN)$(WINDOW)$(PROFILE),,-out docs)
 
 bench-fleet: ## compare 10, 100 and 500 clients on one name (4 minutes); writes its section of docs/benchmarks.md and a chart; RUN=lock/, CLIENTS=10,100 or WINDOW=1s prints a part instead
 	@scripts/test.sh --setup
-	@go run ./test/bench/peers -fleet $(if $(RUN),-run '$(RUN)') $(if $(CLIENTS),-clients '$(CLIENTS)') $(if $(WINDOW),-time '$(WINDOW)') \
-		$(if $(RUN)$(CLIENTS)$(WINDOW),,-out docs)
+	@go run ./test/bench/peers -fleet $(if $(value RUN),-run '$(value RUN)') $(if $(CLIENTS),-clients '$(CLIENTS)') $(if $(WINDOW),-time '$(WINDOW)') \
+		$(if $(value RUN)$(CLIENTS)$(WINDOW),,-out docs)
 
 bench-cost: ## count what a free name costs Redis and the client (1 minute; needs valgrind); writes its section of docs/benchmarks.md; RUN=write prints a part instead
 	@scripts/test.sh --setup
-	@go run ./test/bench/peers -cost $(if $(RUN),-run '$(RUN)',-out docs)
+	@go run ./test/bench/peers -cost $(if $(value RUN),-run '$(value RUN)',-out docs)
 
 bench-compile: ## measure the CPU time of compiling the library and a user's package (2 minutes); AT=commit also measures that commit
 	@scripts/bench-compile.sh $(AT)
@@ -83,7 +83,7 @@ outages: ## run 200 outages that drop and delay packets (Linux); OUTAGES=1 is a 
 
 redisson: ## test against a real Redisson (installs a JDK and Maven if possible)
 	@PKGS=./integration/redisson scripts/test.sh --setup
-	@go test -tags verify -race -count=1 -timeout 6m -v -run '$(or $(RUN),.)' ./integration/redisson
+	@go test -tags verify -race -count=1 -timeout 6m -v -run '$(or $(value RUN),.)' ./integration/redisson
 
 redisson-bench: ## measure how fairly two JVMs and two Go clients share one lock
 	@PKGS=./integration/redisson scripts/test.sh --setup
@@ -95,7 +95,7 @@ redisson-soak: ## run all primitives from two JVMs and two Go processes on the s
 
 trials: ## measure the losses, failovers and restarts in docs/reliability.md; BENCH=regexp selects, e.g. make trials BENCH=Loss
 	@PKGS=./integration/trials scripts/test.sh --setup
-	@go test -tags verify -run '^$$' -bench '$(BENCH)' -benchtime 1x -timeout 60m ./integration/trials
+	@go test -tags verify -run '^$$' -bench '$(value BENCH)' -benchtime 1x -timeout 60m ./integration/trials
 
 soak: ## run all primitives for 10 minutes (SOAK) and draw docs/soak.svg; fails if heap, goroutines, keys or connections grow
 	@scripts/test.sh --setup

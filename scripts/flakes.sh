@@ -4,7 +4,7 @@
 #
 #   scripts/flakes.sh [go test flags]   e.g. PKGS=./rlock ROUNDS=50 scripts/flakes.sh -run TestFair
 #
-#   PKGS     packages to repeat (those of scripts/test.sh, and the trials)
+#   PKGS     packages to repeat (those of scripts/test.sh except the histories, and the trials of the gate)
 #   ROUNDS   how often (10). Each round has new processes, so it also checks for leaks.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -21,7 +21,7 @@ if [ -z "${PKGS:-}" ]; then
   PKGS+=$(echo ./integration/{trials,simulation/{primitives,bubble,link,server}})
 fi
 export PKGS
-scripts/test.sh --setup
+scripts/test.sh --setup "$@"
 mkdir -p .cache/flakes
 logs=$(mktemp -d ".cache/flakes/$(date +%Y%m%d-%H%M%S)-XXX")
 
@@ -29,7 +29,7 @@ logs=$(mktemp -d ".cache/flakes/$(date +%Y%m%d-%H%M%S)-XXX")
 # if it doesn't compile, leaks, panics or hangs.
 failures() {
   awk '
-    /^--- FAIL: / { tests[$3] = 1; n++ }
+    match($0, /--- FAIL: [^ \/]+ /) { tests[substr($0, RSTART + 10, RLENGTH - 11)] = 1; n++ }
     /^FAIL\t/ {
       if (n == 0) tests["(the package)"] = 1
       for (test in tests) print $2, test

@@ -11,7 +11,7 @@ tests='_test\.go$|^internal/testkit/(clienttest|locktest|permittest|scripttest)/
 # All tests of the first group run in a bubble. The subject of the second is real time.
 exempt='^(integration/simulation|internal/lock|internal/wait|test/compat/testdata/fleet)/'
 exempt+='|^(integration/chaos|test/bench)/'
-timed='time\.(Sleep|Since|Until)\(|time\.Now\(\)\.Sub\(|(^[[:space:]]*|[;{=] )<-time\.(After|Tick)\(|task\.Sleep\(|(require|assert)\.(Never|WithinDuration|WithinRange|Eventually)\('
+timed='time\.(Sleep|Since|Until)([^A-Za-z]|$)|<-time\.NewTimer\(|time\.Now\(\)\.Sub\(|(^[[:space:]]*|[;{=] )<-time\.(After|Tick)\(|task\.Sleep\(|(require|assert)\.(Never|WithinDuration|WithinRange|Eventually)[A-Za-z]*\('
 
 found=$(git ls-files --cached --others --exclude-standard --error-unmatch -- "${@:-.}" |
   while IFS= read -r file; do
@@ -20,6 +20,7 @@ found=$(git ls-files --cached --others --exclude-standard --error-unmatch -- "${
     fi
   done)
 if [ -n "$found" ]; then
-  printf '%s\n' "$found" "These lines depend on real time. Wait for an event, or move the test into a bubble."
+  printf '%s\n' "$found" "These lines depend on real time. Wait for an event, or move the test into a bubble." \
+    "If no assertion depends on the time, end the line with '// real time: REASON'."
   exit 1
 fi

@@ -87,7 +87,7 @@ const (
 // IsMultiDB reports whether rdb is or wraps a MultiDBClient.
 func IsMultiDB(rdb redis.UniversalClient) bool { return isMultiDB(Unwrap(rdb)) }
 
-// isMultiDB compares the name, so that this package doesn't compile the methods of one more client. The root's multidb_test.go
+// isMultiDB compares the name, so that this package doesn't compile the methods of one more client. The root's client_test.go
 // checks that name.
 func isMultiDB(rdb redis.UniversalClient) bool {
 	return fmt.Sprintf("%T", rdb) == "*redis.MultiDBClient"

@@ -47,12 +47,13 @@ func TestWaiterDeletesItsRecordOnlyAfterItsWait(t *testing.T) {
 			func(context.CancelFunc) { require.NoError(s, holder.Release(s.Ctx)) },
 		} {
 			ctx, giveUp := context.WithCancel(context.WithoutCancel(s.Ctx)) // with a deadline, a quota would refuse at once
-			s.Cleanup(giveUp)
+			context.AfterFunc(s.Ctx, giveUp)
 			done := blocked(ctx, s, waiter.Wait)
 			time.Sleep(3 * poll)
 			require.EqualValues(s, i, deletions.Hits())
 			end(giveUp)
 			require.ErrorIs(s, <-done, ctx.Err())
+			require.NoError(s, s.Ctx.Err(), "the waiter hangs")
 			time.Sleep(commandTimeout + time.Second)
 			require.EqualValues(s, i+1, deletions.Hits())
 		}
