@@ -79,7 +79,8 @@ func (d database) home(t *testing.T) string {
 	t.Helper()
 	home, err := filepath.Abs("../../.cache/databases/" + d.name)
 	require.NoError(t, err)
-	require.DirExists(t, home, "%s is missing: run scripts/programs.sh databases", d.name)
+	_, err = os.Stat(home) // it may be a link
+	require.NoError(t, err, "%s is missing: run scripts/programs.sh databases", d.name)
 	return home
 }
 

@@ -53,6 +53,9 @@ type Request struct {
 	own, shared            bool
 }
 
+// Expires returns how long the ticket of an attempt lasts without another attempt. That ends with the last wait of its callers.
+func (r *Request) Expires() time.Duration { return r.expires }
+
 // Append appends the two arguments of r to argv, unless r is zero: the key of the queue, and a text for open in queue.lua.
 func (r *Request) Append(argv ...any) []any {
 	all := append(make([]any, 0, len(argv)+2), argv...) // so that argv stays on the caller's stack

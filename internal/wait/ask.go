@@ -35,7 +35,7 @@ func (a *ask) build(limit int) []numbered.Operation {
 		return ops
 	}
 	if a.clients.Mode != sched.Take {
-		ops[0].RetriedWithin = a.queue.loop.Poll
+		ops[0].RetriedWithin = min(a.queue.loop.Poll, a.clients.Expires())
 	}
 	return withClients(ops, &a.clients)
 }

@@ -35,8 +35,20 @@ func TestReleaseWakesAWaiterAtOnce(t *testing.T) {
 	})
 }
 
+// withQueue are the kinds whose waiting clients queue in Redis.
+var withQueue = slices.DeleteFunc(slices.Clone(permittest.Kinds), func(k permittest.Kind) bool { return !k.HasPermits })
+
+func TestRecordIsDeletedAfterAWaitThatEndsBeforeThePoll(t *testing.T) {
+	eachPermitKind(t, withQueue, func(s scene, k permittest.Kind) {
+		k.Full(s, s.Connect(holdfast.WithLease(time.Hour)), name, 1)
+		waiter := k.New(s.Connect(holdfast.WithPollFallback(time.Minute)), name, 1)
+		require.ErrorIs(s, waiter.Try(s.Ctx, holdfast.Wait(time.Second)), holdfast.ErrNotAcquired)
+		time.Sleep(commandTimeout + time.Second)
+		require.Empty(s, records(s))
+	})
+}
+
 func TestWaiterDeletesItsRecordOnlyAfterItsWait(t *testing.T) {
-	withQueue := slices.DeleteFunc(slices.Clone(permittest.Kinds), func(k permittest.Kind) bool { return !k.HasPermits })
 	eachPermitKind(t, withQuota(withQueue), func(s scene, k permittest.Kind) {
 		holder := k.Full(s, s.Connect(holdfast.WithLease(time.Hour)), name, 1)
 		p, c := s.ConnectVia()
