@@ -31,8 +31,8 @@ import (
 // time for a retry. context_timeout_enabled is always on.
 //
 // Unless the URL sets dial_timeout, or a max_active_conns below 10, a TLS handshake may take 15 s, and a later command
-// gets its connection. On a cluster, a dial then has at least 3 s. If the handshake takes longer than that, its
-// connection waits for 10 s, and doesn't count toward max_active_conns meanwhile.
+// gets its connection. On a cluster, a dial then has at least 3 s. If the handshake outlasts its dial, its
+// connection waits up to 10 s for the next dial, and doesn't count toward max_active_conns meanwhile.
 //
 // A cluster URL may have read_only, route_by_latency and route_randomly. They matter only to [Dial], because holdfast
 // sends its commands to primaries.

@@ -4,7 +4,7 @@
 #
 #   scripts/flakes.sh [go test flags]   e.g. PKGS=./rlock ROUNDS=50 scripts/flakes.sh -run TestFair
 #
-#   PKGS     packages to repeat (those of scripts/test.sh except the histories, and the trials of the gate)
+#   PKGS     packages to repeat (the trials of the gate, and those of scripts/test.sh except the histories)
 #   ROUNDS   how often (10). Each round has new processes, so it also checks for leaks.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."

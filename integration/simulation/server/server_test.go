@@ -78,8 +78,10 @@ func TestScriptsAnswerAsInRedis(t *testing.T) {
 	require.Equal(t, "7 <nil>", answer(ours, flags))
 }
 
+// client has an IP address that it never dials. go-redis would look up its default, localhost, and the resolver can't be shared
+// between a bubble and other tests.
 func client(s *Server) *redis.Client {
-	return redis.NewClient(&redis.Options{Protocol: 2, Dialer: func(context.Context, string, string) (net.Conn, error) {
+	return redis.NewClient(&redis.Options{Addr: "127.0.0.1:1", Protocol: 2, Dialer: func(context.Context, string, string) (net.Conn, error) {
 		ours, theirs := net.Pipe()
 		s.Serve(theirs)
 		return ours, nil
