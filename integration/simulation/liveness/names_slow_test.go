@@ -172,7 +172,13 @@ func TestNewCallsAreServedSoonAfterConnectionsAreDropped(t *testing.T) {
 					trouble{kind: deadConns, at: droppedAt},
 				)
 				s.length, s.readTimeout, s.handshake = 8*time.Second, c.readTimeout, c.handshake
-				requireServedFrom(t, s, droppedAt+2*time.Second)
+				runs := 1
+				if rate <= 5 { // with so few calls, a random pause decides when a connection is added
+					runs = 20
+				}
+				for range runs {
+					requireServedFrom(t, s, droppedAt+2*time.Second)
+				}
 			})
 		}
 	}
