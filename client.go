@@ -140,6 +140,7 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	set.longDelays = dial.LongDelaysOf(rdb)
 	c := newClient(rdb, nil, checkup.Sentinels{}, set)
 	c.server = dial.DescribeClient(rdb)
 	if transport.IsMultiDB(rdb) {
@@ -216,7 +217,11 @@ func newClient(rdb redis.UniversalClient, owned io.Closer, sentinels checkup.Sen
 	}
 	s.Watchdog = watchdog.New(cfg)
 	s.Reports = set.newReporter()
-	c := &Client{services: s, owned: owned, checker: checkup.New(s, wire, sentinels), stopAcquiring: sync.OnceFunc(func() { close(closing) })}
+	warnings := set.unitWarnings()
+	for _, w := range warnings {
+		s.Log.Warn("holdfast: a duration may lack its unit", "detail", w.Detail, "advice", w.Advice)
+	}
+	c := &Client{services: s, owned: owned, checker: checkup.New(s, wire, sentinels, warnings), stopAcquiring: sync.OnceFunc(func() { close(closing) })}
 	c.byName = NamedLocks{client: c}
 	if set.hasLogger {
 		c.logger = s.Log

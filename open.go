@@ -30,6 +30,9 @@ import (
 // the command timeout (see [WithCommandTimeout]). read_timeout defaults to half of it (at least 500 ms), which leaves
 // time for a retry. context_timeout_enabled is always on.
 //
+// Give each duration a unit, as in read_timeout=1500ms. As in go-redis, a number without a unit means seconds. If a
+// timeout or backoff is such a number of 100 or more, the log and [Client.Diagnose] warn of it.
+//
 // Unless the URL sets dial_timeout, or a max_active_conns below 10, a TLS handshake may take 15 s, and a later command
 // gets its connection. On a cluster, a dial then has at least 3 s. If the handshake outlasts its dial, its
 // connection waits up to 10 s for the next dial, and doesn't count toward max_active_conns meanwhile.
@@ -74,6 +77,7 @@ func Open(url string, opts ...Option) (*Client, error) {
 	if err := set.checkReplicas(readTimeoutOf(rdb)); err != nil {
 		return nil, errors.Join(err, rdb.Close())
 	}
+	set.longDelays = u.LongDelays
 	c := newClient(rdb, rdb, checkup.Sentinels{Master: u.Options.MasterName, Options: func() []redis.Options { return sentinels }}, set)
 	c.server = dial.DescribeURL(u)
 	return c, nil

@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/core"
+	"github.com/holdfast-go/holdfast/internal/dial"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -46,6 +47,9 @@ type settings struct {
 	replicas  transport.Replicas
 	shedAbove int
 	label     string
+
+	givenReplicaTimeout time.Duration // before rounding
+	longDelays          []dial.Delay  // of the go-redis client
 
 	hasLogger      bool
 	withoutReports bool
@@ -203,6 +207,9 @@ func WithPubSubIdleTimeout(d time.Duration) Option {
 //   - at most a third of the lease (see [WithLease]),
 //   - at most the command timeout (see [WithCommandTimeout]), and
 //   - less than the ReadTimeout of the go-redis client.
+//
+// Give timeout a unit: 100 is 100 ns. A timeout below a millisecond causes a warning in the log and from
+// [Client.Diagnose].
 func WithReplicas(n int, timeout time.Duration) Option {
 	if n < 1 {
 		return invalidOption("WithReplicas(%d, %v): at least one replica is required; omit the option to wait for none", n, timeout)
@@ -210,7 +217,10 @@ func WithReplicas(n int, timeout time.Duration) Option {
 	if timeout <= 0 {
 		return invalidOption("WithReplicas(%d, %v): the timeout must be positive, or Redis would wait forever", n, timeout)
 	}
-	return validOption(func(s *settings) { s.replicas = transport.Replicas{N: n, Timeout: lease.Round(timeout)} })
+	return validOption(func(s *settings) {
+		s.replicas = transport.Replicas{N: n, Timeout: lease.Round(timeout)}
+		s.givenReplicaTimeout = timeout
+	})
 }
 
 // WithClockTokens makes the fencing tokens of fenced locks and elections keep growing when Redis

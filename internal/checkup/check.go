@@ -73,6 +73,16 @@ func (c *Check) locate(addr string) {
 	}
 }
 
+// addWarning adds a warning to a result. Unlike merge, it keeps the warning beside a failure, which it may explain.
+func (c *Check) addWarning(warning Check) {
+	if c.Status.severity() < Warning.severity() {
+		*c = warning
+		return
+	}
+	c.Detail += "; " + warning.Detail
+	c.Advice += "; " + warning.Advice
+}
+
 // maxDetails is how many different details of a cluster's primaries one check lists.
 const maxDetails = 3
 

@@ -25,11 +25,12 @@ type Checker struct {
 	svc       *core.Services
 	transport *transport.Transport
 	sentinels Sentinels
+	warnings  []Check
 }
 
-// New returns the checker of a client.
-func New(s *core.Services, t *transport.Transport, sentinels Sentinels) *Checker {
-	return &Checker{s, t, sentinels}
+// New returns the checker of a client. Diagnose adds the warnings, which are about the client's settings, to its results.
+func New(s *core.Services, t *transport.Transport, sentinels Sentinels, warnings []Check) *Checker {
+	return &Checker{s, t, sentinels, warnings}
 }
 
 // checkup is one run of the checks.
@@ -69,7 +70,14 @@ func (c *Checker) Ping(ctx context.Context) error {
 
 // Diagnose returns the results of all checks. It returns an error only if they couldn't be completed.
 func (c *Checker) Diagnose(ctx context.Context) ([]Check, error) {
-	return checkup{Checker: c, thorough: true}.run(ctx)
+	checks, err := checkup{Checker: c, thorough: true}.run(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, warning := range c.warnings {
+		checks[slices.Index(names, warning.Name)].addWarning(warning)
+	}
+	return checks, nil
 }
 
 func (c checkup) run(ctx context.Context) ([]Check, error) {

@@ -153,6 +153,7 @@ func (u *URL) apply(settings []setting) error {
 			seen[s.name] = s.value
 		}
 	}
+	u.findLongDelays(seen)
 	if o := &u.Options; o.ConnMaxLifetimeJitter != 0 {
 		o.ConnMaxLifetimeJitter = min(o.ConnMaxLifetimeJitter, o.ConnMaxLifetime)
 	}

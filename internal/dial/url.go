@@ -40,6 +40,8 @@ type URL struct {
 	// UseTLS reports whether the scheme asks for TLS. Otherwise TLS is zero.
 	UseTLS bool
 	TLS    TLS
+	// LongDelays are the timeouts and backoffs that have no unit, and were probably meant in milliseconds.
+	LongDelays []Delay
 }
 
 // TLS holds the TLS parameters of a URL.
