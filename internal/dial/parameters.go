@@ -168,9 +168,13 @@ func checkNames(settings []setting, table map[string]parameter) error {
 		switch _, known := table[s.name]; {
 		case known, s.name == "addr":
 		case s.afterPassword:
-			return invalid("has an unknown parameter after a password: write %%26 for an & in the password, and %s", advice)
+			return invalid("has an unknown parameter after a password: write %%26 for an & in the password; %s, "+
+				"and the scheme rediss:// for TLS", advice)
 		case s.name == "", strings.Trim(strings.ToLower(s.name), "abcdefghijklmnopqrstuvwxyz0123456789_-.") != "":
 			return invalid("has a parameter with an invalid name: %s", advice)
+		case strings.Contains(strings.ToLower(s.name), "ssl"), strings.Contains(strings.ToLower(s.name), "tls"):
+			return invalid("has an unknown parameter: %s (remove it: the scheme turns on TLS, as in rediss://, rediss+sentinel:// or "+
+				"rediss+cluster://, and its parameters are tls_ca_file, tls_cert_file, tls_key_file and tls_server_name)", s.name)
 		default:
 			unknown = append(unknown, s.name)
 		}
