@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"regexp"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/alecthomas/kong"
@@ -65,4 +66,29 @@ func durationAdvice(text string) string {
 	extra, _ := strconv.Atoi(match[3])           // 0 if absent
 	hours := count*map[string]float64{"d": 24, "w": 7 * 24}[match[2]] + float64(extra)
 	return fmt.Sprintf("the largest unit is h, so use %.8gh", hours)
+}
+
+// missingDashError returns an error if the first unknown flag is a long flag with one dash, as Go's package flag
+// accepts it. kong reads -prefix as the short flags -p, -r and so on, and would name only one of those.
+func missingDashError(parser *kong.Kong, args []string) error {
+	for i, arg := range args {
+		if !strings.HasPrefix(arg, "-") {
+			continue
+		}
+		ctx, err := kong.Trace(parser, args[:i+1])
+		if err != nil {
+			return err
+		}
+		if ctx.Error == nil || !strings.HasPrefix(ctx.Error.Error(), "unknown flag") {
+			continue
+		}
+		typed, _, _ := strings.Cut(arg, "=")
+		for _, flag := range ctx.Flags() {
+			if typed == "-"+flag.Name {
+				return fmt.Errorf("unknown flag %s, did you mean %q?", typed, "-"+typed) //nolint:staticcheck // worded like kong's suggestions
+			}
+		}
+		break
+	}
+	return nil
 }

@@ -80,3 +80,22 @@ func TestBareCommandPrintsHelp(t *testing.T) {
 	require.Equal(t, help, stdout)
 	require.Empty(t, stderr)
 }
+
+func TestLongFlagWithOneDashGetsASuggestion(t *testing.T) {
+	for line, want := range map[string]string{
+		"-prefix shop: ls":              `unknown flag -prefix, did you mean "--prefix"?`,
+		"ls -prefix=shop:":              `unknown flag -prefix, did you mean "--prefix"?`,
+		"ls -held":                      `unknown flag -held, did you mean "--held"?`, // -h is a flag too
+		"-help":                         `unknown flag -help, did you mean "--help"?`,
+		"--prefix a run x -wait 5s cmd": `unknown flag -wait, did you mean "--wait"?`,
+		"-redis=redis://:SECRET@h ls":   `unknown flag -redis, did you mean "--redis"?`,
+		"run x -z cmd -prefix":          "unknown flag -z",
+		"run x --wait long cmd -prefix": `invalid value "long"`,
+		"run x --wait long -quiet cmd":  `invalid value "long"`,
+	} {
+		code, _, stderr := inProcess(nil, strings.Fields(line)...)
+		require.Equal(t, exitUsage, code, line)
+		require.Contains(t, stderr, want, line)
+		require.NotContains(t, stderr, "SECRET", line)
+	}
+}

@@ -127,7 +127,7 @@ func (p *program) run(args []string) error {
 	case errors.Is(err, errHelp):
 		return nil
 	case err != nil:
-		return usage("%w (see %s --help)", redactedError(parser, args), commandPath(err))
+		return usage("%w (see %s --help)", cmp.Or(missingDashError(parser, args), redactedError(parser, args)), commandPath(err))
 	}
 	p.redisFlag, p.prefix, p.verbose = g.Redis, g.Prefix, g.Verbose
 	return ctx.Run(p)
