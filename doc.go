@@ -32,6 +32,11 @@
 // If the lease can't be renewed, the context is canceled before anyone else can acquire the lock. If Redis
 // itself loses the lock, for example in a failover, the context is canceled at the next renewal.
 //
+// # Errors
+//
+// All packages return the errors of this package, such as [ErrNotAcquired], [ErrLost] and [ErrUnavailable]. Test for
+// them with errors.Is. One error can match several, so test in the order of the [table of errors].
+//
 // # How long a context is used
 //
 // The context of a call may be used after the call has returned:
@@ -60,6 +65,7 @@
 //
 // [guide]: https://github.com/holdfast-go/holdfast/tree/main/docs/guide
 // [reliability]: https://github.com/holdfast-go/holdfast/blob/main/docs/reliability.md
+// [table of errors]: https://github.com/holdfast-go/holdfast/blob/main/docs/errors.md
 // [schedule]: https://pkg.go.dev/github.com/holdfast-go/holdfast/schedule
 // [holdfasthttp]: https://pkg.go.dev/github.com/holdfast-go/holdfast/holdfasthttp
 // [holdfasttest]: https://pkg.go.dev/github.com/holdfast-go/holdfast/holdfasttest

@@ -2,66 +2,136 @@ package holdfast
 
 import "github.com/holdfast-go/holdfast/internal/errs"
 
-// Sentinel errors. Test for them with errors.Is. All packages of this module return these same values.
-var (
-	// ErrNotAcquired means that someone else holds the lock, or that too few permits are free. It also means
-	// that a rate limiter or a quota has no room, or that a latch isn't open. It never means that Redis
-	// failed. See [NotAcquiredError] for the details.
-	//
-	// Do, [Guard] and [Client.Idempotent] pass on the error of their function. So their ErrNotAcquired can be about
-	// another lock, which the function wanted after it had done a part of its work. To tell the two apart, compare
-	// NotAcquiredError.Name, or let the function set a flag when it starts.
-	ErrNotAcquired = errs.ErrNotAcquired
-	// ErrNotHeld means that there is no hold to release or extend. See [NotHeldError] for the reason.
-	ErrNotHeld = errs.ErrNotHeld
-	// ErrLost means that a hold ended although its holder didn't release it. Hold.Context is canceled with
-	// this cause.
-	ErrLost = errs.ErrLost
-	// ErrHeldTooLong means that a hold reached the limit that [AtMost] set. It also matches [ErrLost].
-	ErrHeldTooLong = errs.ErrHeldTooLong
-	// ErrReleased is the cause with which Hold.Context is canceled when the hold is released.
-	ErrReleased = errs.ErrReleased
-	// ErrReleaseFailed means that the function passed to a Do method, [Guard] or schedule.Once succeeded under its hold,
-	// and only the release failed. Don't repeat the work. A client with [WithoutReleaseErrors] returns nil instead.
-	// Without that option, turn the error into nil directly after each Do: it also matches its cause, such as
-	// [ErrUnavailable], and an outer Do that gets it from its function reports a failure.
-	ErrReleaseFailed = errs.ErrReleaseFailed
-	// ErrNoOwner means that the call needs a context with an owner, and the context has none.
-	ErrNoOwner = errs.ErrNoOwner
-	// ErrReentry means that the owner already holds a lock that isn't reentrant.
-	ErrReentry = errs.ErrReentry
-	// ErrUpgrade means that the holder of a read lock requested the write lock, which would deadlock.
-	ErrUpgrade = errs.ErrUpgrade
-	// ErrDeadlock means that the call was chosen as the victim to break a deadlock. The caller should release its holds,
-	// and may then retry. See [WithDeadlockBreaking].
-	ErrDeadlock = errs.ErrDeadlock
-	// ErrNotReplicated means that too few replicas acknowledged a write. An acquisition is then undone,
-	// except that the Allow of a quota or a rate limiter stays charged. See [NotReplicatedError] and
-	// [WithReplicas].
-	ErrNotReplicated = errs.ErrNotReplicated
-	// ErrClosed means that the client was closed.
-	ErrClosed = errs.ErrClosed
-	// ErrNoLeader means that an election currently has no leader.
-	ErrNoLeader = errs.ErrNoLeader
-	// ErrNotLeader means that this client is not the leader. See relection.Election.IsLeader.
-	ErrNotLeader = errs.ErrNotLeader
-	// ErrEvicts means that Redis may evict locks when its memory is full. Only [Client.Ping] returns it.
-	ErrEvicts = errs.ErrEvicts
-	// ErrNoPubSub means that locks work, but waiters get no notifications and fall back to polling (see
-	// [WithPollFallback]). Only [Client.Ping] returns it. The error also matches its cause, usually [ErrDenied].
-	ErrNoPubSub = errs.ErrNoPubSub
-	// ErrUncertain means that the operation may or may not have taken effect, usually because no reply arrived.
-	ErrUncertain = errs.ErrUncertain
-	// ErrInvalid means that an argument or a call is invalid. The error text says how to fix it.
-	ErrInvalid = errs.ErrInvalid
-	// ErrUnavailable means that Redis didn't reply, or replied with a temporary error. The error wraps the cause.
-	ErrUnavailable = errs.ErrUnavailable
-	// ErrDenied means that Redis rejected the command, for example because of a wrong password, a missing ACL
-	// permission or a lack of memory. It also covers an untrusted TLS certificate on either side, and an unknown
-	// error reply, such as a proxy's, that persists for several seconds. Another cause is a wrong address: a
-	// cluster node without a cluster client, or a replica. The error wraps the cause.
-	ErrDenied = errs.ErrDenied
-)
+// ErrNotAcquired means that someone else holds the lock, or that too few permits are free. It also means that a
+// semaphore's number of permits isn't set, that a rate limiter or a quota has no room, or that a latch isn't open. It
+// never means that Redis failed. Wait longer, or leave the work to the holder. See [NotAcquiredError] for the details.
+//
+// Do, [Guard] and [Client.Idempotent] pass on the error of their function. So their ErrNotAcquired can be about another
+// lock, which the function wanted after it had done a part of its work. To tell the two apart, compare
+// NotAcquiredError.Name, or let the function set a flag when it starts. The error of a call doesn't match an
+// ErrNotAcquired that is only the cause of its context, as in an errgroup.
+//
+// A quota's Acquire returns ErrNotAcquired if there is no room before the context's deadline, and fails at once if that
+// is certain in advance. That error also matches context.DeadlineExceeded, and has the time until there is room.
+var ErrNotAcquired = errs.ErrNotAcquired
+
+// ErrDeadlock means that the call was chosen as the victim to break a deadlock. The caller should release its holds,
+// and may then retry. The text has every process, lock and line of the cycle. See [WithDeadlockBreaking].
+var ErrDeadlock = errs.ErrDeadlock
+
+// ErrLost means that a hold ended although its holder didn't release it. Hold.Context is canceled with this cause. Stop
+// the work, check or undo its writes, and acquire the lock again.
+//
+// The usual causes are a pause of the process (garbage collection, a CPU limit), a slow Redis, eviction, a failover, or
+// a [Lease] that is too short. The log message "hold lost" has the reason.
+//
+// If a re-entry has a fixed Lease that expires, the inner Unlock returns ErrLost, and doesn't release the outer hold.
+var ErrLost = errs.ErrLost
+
+// ErrHeldTooLong means that a hold reached the limit that [AtMost] set. It also matches [ErrLost]. The text has the
+// line that acquired the hold. Find out why the work hung, or raise the limit.
+var ErrHeldTooLong = errs.ErrHeldTooLong
+
+// ErrReleased is the cause with which Hold.Context is canceled when the hold is released. If work fails with it, the
+// work was still running after Unlock, Detach or [Client.Shutdown]. Finish the work first.
+var ErrReleased = errs.ErrReleased
+
+// ErrNotHeld means that there is no hold to release or extend. A [NotHeldError] has the reason: [NeverHeld], [Lost] or
+// [GivenBack].
+var ErrNotHeld = errs.ErrNotHeld
+
+// ErrUnavailable means that Redis didn't reply, or replied with a temporary error such as LOADING, READONLY or
+// CLUSTERDOWN. The error wraps the cause. Try the URL with redis-cli, and under Sentinel check the spelling of the
+// master name.
+//
+// Calls work again when Redis does. Meanwhile Lock keeps retrying, and holds that can't be renewed are lost when their
+// leases expire.
+var ErrUnavailable = errs.ErrUnavailable
+
+// ErrUncertain means that the operation may or may not have taken effect, usually because no reply arrived.
+//
+//   - After an unlock, do nothing. The client retries in the background until it is closed, and at worst the lease
+//     expires.
+//   - After a change such as TrySetPermits or RaiseToken, check with [Client.Inspect] before you repeat the call.
+//   - After a call on a quota, the quota may have been charged. A repeated Settle may charge twice, but never refunds
+//     twice.
+//   - If the error also matches [ErrDenied], a missing ACL permission stopped a script partway. Grant it first.
+var ErrUncertain = errs.ErrUncertain
+
+// ErrReleaseFailed means that the function passed to a Do method, [Guard] or schedule.Once succeeded under its hold,
+// and only the release failed. Don't repeat the work. At worst, the lock stays busy until its lease expires.
+//
+// A client with [WithoutReleaseErrors] returns nil instead. Without that option, turn the error into nil directly after
+// each Do. It also matches its cause, such as [ErrUnavailable] or the context's error. And if the function of an outer
+// Do returns it, that function has failed, so the error of the outer Do doesn't match ErrReleaseFailed.
+var ErrReleaseFailed = errs.ErrReleaseFailed
+
+// ErrDenied means that the call was rejected, and that a retry won't help until the cause is gone. The error wraps the
+// cause:
+//
+//   - A wrong password, or a TLS failure on either side. Fix the URL or the certificates as the text says.
+//   - A missing ACL permission, or a command that the server or a proxy has disabled. The text names it.
+//   - OOM: the server's memory is full. Releases, renewals and deletions still work. Add memory, or use a dedicated
+//     Redis for locks. Don't enable eviction, which can remove locks.
+//   - MOVED: the server is a node of a cluster. Use a redis+cluster:// URL or a cluster client. A cluster with only one
+//     shard also works with a redis:// URL. There, a client that has had a successful command treats MOVED as a
+//     failover, and retries.
+//   - READONLY: the server is a replica. Use the primary's address. This is ErrDenied only if none of the client's
+//     scripts has succeeded, and READONLY has lasted for the command timeout. The error also matches [ErrUnavailable].
+//   - No sentinel knows the master name. While any sentinel is unreachable, the error is ErrUnavailable instead,
+//     because that sentinel might know the name.
+//   - An error reply that Redis doesn't produce, such as "upstream failure", has persisted for several seconds. Check
+//     the proxy between the client and Redis.
+//
+// Election.Run, Group.Serve, schedule.Run and the Watch methods return ErrDenied only if Redis rejects them from the
+// start. After a first success they keep retrying, because causes such as a password rotation or full memory are
+// temporary.
+var ErrDenied = errs.ErrDenied
+
+// ErrNotReplicated means that too few replicas acknowledged a write in time. See [NotReplicatedError] and
+// [WithReplicas]. Check connected_slaves and lag in the primary's INFO replication, and repair the replica. If you
+// require fewer replicas instead, a failover can lose a lock.
+//
+// An acquisition is undone, except that the Allow of a quota or a rate limiter stays charged. The limiter's error also
+// matches [ErrUncertain], because a failover could lose the charge. After Extend, the hold keeps its old lease.
+var ErrNotReplicated = errs.ErrNotReplicated
+
+// ErrInvalid means that an argument, a call or the stored state is invalid. The error text says how to fix it. Common
+// causes are a name that is in use as another kind of primitive, another library's lock (see [WithStringLocks]), a cost
+// that can never fit into its quota, and a rate limiter whose rate Redis has lost.
+var ErrInvalid = errs.ErrInvalid
+
+// ErrNoOwner means that a lock's Unlock or IsHeld got a context that has neither a hold nor an owner. Use Hold.Unlock,
+// or pass the same [WithOwner] context to all calls.
+var ErrNoOwner = errs.ErrNoOwner
+
+// ErrReentry means that the owner already holds a lock that isn't reentrant. If the call comes from another goroutine
+// that should wait like any other caller, give that goroutine its own [WithOwner].
+var ErrReentry = errs.ErrReentry
+
+// ErrUpgrade means that the holder of a read lock requested the write lock, which would deadlock. Release the read hold
+// first, or acquire the write lock from the start.
+var ErrUpgrade = errs.ErrUpgrade
+
+// ErrClosed means that the client, or its go-redis client, was closed. Stop in this order: finish the work, call
+// [Client.Shutdown], and then close your go-redis client.
+var ErrClosed = errs.ErrClosed
+
+// ErrNoLeader means that an election currently has no leader. That is normal between two terms. If it lasts longer than
+// a lease, either no candidate is running or Redis rejects the candidates, so check their logs.
+var ErrNoLeader = errs.ErrNoLeader
+
+// ErrNotLeader means that this client is not the leader. See relection.Election.IsLeader.
+var ErrNotLeader = errs.ErrNotLeader
+
+// ErrEvicts means that Redis may evict locks when its memory is full. Only [Client.Ping] returns it. Set
+// maxmemory-policy to noeviction, or use a dedicated Redis for locks.
+var ErrEvicts = errs.ErrEvicts
+
+// ErrNoPubSub means that locks work, but waiters get no notifications and fall back to polling (see
+// [WithPollFallback]). Only [Client.Ping] returns it. The error also matches its cause, usually [ErrDenied]. Grant the
+// ACL user its channels, or check that the proxy supports pub/sub.
+var ErrNoPubSub = errs.ErrNoPubSub
 
 // NotAcquiredError describes a failed acquisition. It matches [ErrNotAcquired]. Its fields reflect the last
 // reply from Redis:
@@ -101,10 +171,12 @@ type Reason = errs.Reason
 
 // Values of [Reason].
 const (
-	// NeverHeld means that the client has no record that this owner held it.
+	// NeverHeld means that the client has no record that this owner held it. Use Hold.Unlock, or the context that
+	// acquired the lock.
 	NeverHeld Reason = errs.NeverHeld
-	// Lost means that the hold expired or was removed by someone else.
+	// Lost means that the hold expired or was removed by someone else. From [Client.Resume], it can also mean that the
+	// handle was already used, or that the client has another prefix.
 	Lost Reason = errs.Lost
-	// GivenBack means that the hold was already released.
+	// GivenBack means that the hold was already released, by an earlier Unlock or by [Client.Shutdown].
 	GivenBack Reason = errs.GivenBack
 )
