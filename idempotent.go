@@ -26,7 +26,8 @@ type Result struct {
 
 // Idempotent calls fn and stores its result. If an earlier call with the same name has already stored a result,
 // Idempotent returns that result without calling fn. Use it for messages and requests that may arrive more than once.
-// Package holdfasthttp builds its Idempotency-Key middleware on it.
+// For HTTP requests, use the middleware holdfasthttp.Idempotency, which is built on it. For a value that you keep in
+// your own store, such as a cache entry, use [Ensure].
 //
 // fn runs under the lock with the given name, and gets the hold's context. Its result is stored for the duration keep
 // before the lock is released, and only if the lock is still held. If fn returns an error, panics or calls

@@ -5,8 +5,8 @@
 //
 // Put authentication outermost, then RateLimit, then Idempotency. Otherwise a 401 or 429 is stored and replayed.
 //
-// Refusals are problem details (RFC 9457). They never contain text from the request or from a Redis error. Keys reach
-// Redis and the log only as digests, so they may be secrets.
+// The body of a refusal is a JSON problem details object (RFC 9457). It never contains text from the request or from a
+// Redis error. Keys reach Redis and the log only as digests, so they may be secrets.
 package holdfasthttp
 
 import "net/http"

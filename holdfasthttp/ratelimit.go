@@ -24,8 +24,9 @@ type RateLimitConfig struct {
 	// Key returns the key that a request counts against, such as its account. Requests with an empty key share one limit.
 	Key func(*http.Request) string
 	// Name is the name of the policy in the response's header fields, and is part of the keys in Redis. Middleware with
-	// the same Name, Limit and Per shares its counts. If Limits is set, Name is used only in Redis. It has up to 64
-	// letters, digits and any of -_. The default is "default".
+	// the same Name, Limit and Per shares its counts, so give each middleware its own Name unless you want that. If
+	// Limits is set, Name is used only in Redis. It has up to 64 letters, digits and any of -_. The default is
+	// "default".
 	Name string
 	// Timeout is how long the middleware waits for Redis before it treats Redis as failed. The timeout restarts whenever
 	// any request with the same key gets a reply. It excludes time in which this process is too busy to read a reply, and
@@ -41,7 +42,8 @@ type RateLimitConfig struct {
 	Log *slog.Logger
 	// Limits returns the limits of a request's key, such as the limits of the account's plan. The request costs 1 under
 	// each limit, and the header fields list each limit under its own name. A changed limit applies to the next request,
-	// and keeps the count of the earlier limit with the same name. Limits is called concurrently.
+	// even if the key was just refused, and keeps the count of the earlier limit with the same name. Limits is called
+	// concurrently.
 	//
 	// If Limits returns no limit or an invalid limit, the request gets 500 and the cause is logged, even without
 	// FailClosed. To exempt a request, route it around the middleware.
@@ -69,20 +71,57 @@ var policyName = regexp.MustCompile(`^[\w.-]{1,64}$`)
 //	RateLimit-Policy: "default";q=100;w=60
 //	RateLimit: "default";a=42;w=17
 //
-// They say that the quota is 100 requests in 60 seconds, and that 42 are available for the next 17 seconds.
-//
-// The fields use whole seconds, so shorter periods are scaled up. A limit of 10 requests per 100 ms is announced as
-// q=100;w=1, and 9 available requests as a=90. Likewise, if the burst of a Rate is less than it refills in one second,
-// the fields announce how many evenly spaced requests it admits in the next second.
-//
-// Limit and Per are an exact sliding window, as in package rlimiter. Concurrent requests of a key share a command, and
-// changing Limit or Per starts a new count. Limits is a quota, as in package rquota, and the fields list all its
-// limits.
-//
-// While a key is over its limit, the middleware checks Redis only every 100 ms. The requests in between are refused
-// from memory, and observers don't see them. The state of an idle key expires.
+// They say that the quota is 100 requests in 60 seconds, and that 42 are available for the next 17 seconds. A retry
+// after the seconds in Retry-After passes, unless other requests with the same key use up the limit first.
 //
 // RateLimit returns ErrInvalid if client is nil or the configuration is invalid.
+//
+// # Limit or Limits
+//
+// Set Limit and Per if all keys have the same rate. They are an exact sliding window, as in package rlimiter, for which
+// Redis stores about 100 bytes per request in the window. Concurrent requests of a key share a command. Changing Limit
+// or Per starts a new count.
+//
+// Set Limits for limits per plan, for bursts, or for limits per day or month. Each key then has a quota, as in package
+// rquota, and requests don't share commands. In each process, the middleware has at most 100 of a key's requests in
+// flight to Redis, and queues the rest. If Redis refuses a request, the requests queued behind it get 429 too. To read
+// a key's usage, see [RateLimitConfig.QuotaName].
+//
+// In both cases, the middleware checks Redis only every 100 ms while a key is over its limit. The requests in between
+// are refused from memory, and observers don't see them. The state of an idle key expires.
+//
+// # When Redis fails
+//
+// Redis counts as failed if it returns an error, or answers none of a key's requests for [RateLimitConfig.Timeout]. A
+// lasting overload of Redis counts too. Requests then pass without a limit, or get 503 with FailClosed. There is one
+// exception: a key that was already over its limit and keeps sending requests is refused until its Retry-After has
+// passed.
+//
+// A flood of requests with one key doesn't cause the timeout, because each reply restarts the timeout for all requests
+// of that key.
+//
+// # Header fields
+//
+// The fields follow draft 12 of [RateLimit header fields for HTTP]. Earlier drafts call the parameters of the RateLimit
+// field r and t.
+//
+// The fields use whole seconds, so other periods are scaled: 10 requests per 1.5 s are announced as q=20;w=3. If the
+// period is shorter than a second, the available requests are scaled too. A limit of 10 requests per 100 ms is
+// announced as q=100;w=1, and 9 available requests as a=90. The limit still applies to each period, so clients must
+// space their requests to get the full rate.
+//
+// With Limits, the fields list all limits of the key. This key may send 10 requests per second with a burst of 50, and
+// 100,000 requests per day:
+//
+//	RateLimit-Policy: "second";q=10;w=1, "day";q=100000;w=86400
+//	RateLimit: "second";a=49;w=1, "day";a=99999;w=30512
+//
+// For a Rate, w in the RateLimit field is the time until the token bucket is full, or until its next token if the
+// bucket is empty. With a burst, the available requests may exceed q. If the burst is less than the rate per second,
+// the field announces how many evenly spaced requests can pass in the next second. For a Day or a Month, w in the
+// policy is the length of the current day or month.
+//
+// [RateLimit header fields for HTTP]: https://datatracker.ietf.org/doc/draft-ietf-httpapi-ratelimit-headers/
 func RateLimit(client *holdfast.Client, cfg RateLimitConfig) (Middleware, error) {
 	cfg.Name, cfg.Timeout = cmp.Or(strings.Clone(cfg.Name), "default"), cmp.Or(cfg.Timeout, defaultRateTimeout)
 	switch {
