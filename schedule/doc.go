@@ -1,29 +1,26 @@
 // Package schedule runs a scheduled job in only one of the processes that have it in their schedule.
-// [Run] also makes up for runs that fail, are interrupted or are missed.
 //
-// # Which one to use
+// Use [Run] if you can. It takes a function and a cron expression, and makes up for runs that fail, are interrupted or
+// are missed. If you keep another scheduler, lock its jobs: use [NewLocker] for gocron, [JobWrapper] for robfig/cron,
+// and [Once] for any other scheduler or for a job that must stop if its lock is lost. docs/guide/jobs.md compares all
+// the ways to run a job.
 //
-//	you have                                               use
-//	a function and a cron expression                       [Run]
-//	gocron, and short jobs                                 [NewLocker]
-//	gocron, and jobs that must stop if the lock is lost    [Once]
-//	gocron, and one process that runs all jobs             holdfast.Client.Election
-//	robfig/cron                                            [JobWrapper]
-//	a scheduler that must run in one process, like asynq's holdfast.Client.Election, with Run
-//	anything else that calls a function                    [Once]
+// The rest of this comment is about the alternatives to Run. They only keep a job from running twice.
 //
-// The rest of this comment is about the alternatives to [Run]. They only keep a job from running twice.
+// # Locks or an election
 //
-// With locks, the processes share the work: any of them may get each run. If one dies, only the job
-// that it was running is blocked until its lease expires (30 s by default, see holdfast.WithLease).
-// With an election, one process runs every job. If it dies, nothing runs until its lease expires.
+// With locks, the processes share the work: any of them may get each run. If a process dies, only the job that it was
+// running is blocked. With holdfast.Client.Election, one process runs every job. If that process dies, nothing runs
+// until its lease expires (30 s by default, see holdfast.WithLease). Choose an election for a scheduler that must run
+// in one process, such as asynq's.
 //
-// To run gocron only in the leader, start and stop it in the function passed to Run, as in the election
-// example. The next leader then waits for running jobs to finish, up to gocron.WithStopTimeout.
+// To run gocron only in the leader, start and stop it in the function passed to Election.Run, as in the election
+// example. Set gocron.WithStopTimeout (10 s by default) above your longest job: gocron waits only that long for running
+// jobs, and then the next leader can start.
 //
-// An election also implements gocron.Elector. Call Run to make the process a candidate, with a function that blocks
-// until its context is canceled. If the function returns earlier, the term ends and no job runs. With an Elector, a job
-// may still be running when the next leader starts its own run.
+// An election also implements gocron.Elector. Call Election.Run to make the process a candidate, with a function that
+// blocks until its context is canceled. If the function returns earlier, the term ends and no job runs. With an
+// Elector, a job may still be running when the next leader starts its own run.
 //
 // # Clock skew
 //
@@ -60,4 +57,25 @@
 //
 // go-redis also logs each failed connection to stderr. To redirect that, call
 // redis.SetLogger(holdfast.RedisLogger(log)).
+//
+// # Other failures
+//
+// This section and the next also apply to the command "holdfast run".
+//
+//   - If the job fails or its process dies, the job is not retried before its next scheduled run. After a death, the
+//     lock stays busy for the minimum hold time or the lease, whichever ends later.
+//   - If a process loses its connection just as it is granted the lock, the job may not run at all. That process
+//     reports an error, and the other processes find the lock busy.
+//   - If the lock is lost during the job, another process may run the job again. [Once] cancels the job's context, and
+//     "holdfast run" stops its command. [NewLocker] and [JobWrapper] only log the loss.
+//
+// # Rerunning a job
+//
+// To rerun a job while its lock is still busy, make sure that the job isn't running, and then free the lock with
+// "holdfast unlock --force NAME". With [NewLocker], the name starts with "gocron:". "holdfast inspect NAME" shows the
+// lock in one of two states:
+//
+//   - Released: the run has finished, or has lost its lock. After a loss, the job may still be running. "holdfast run"
+//     gives it the --grace period to exit.
+//   - Held: the job is running, or its process has died. Make sure that the process shown is gone.
 package schedule

@@ -18,7 +18,8 @@ const prefix = "gocron:"
 
 // NewLocker returns a locker for gocron.WithDistributedLocker. Each run of a job then happens in only
 // one scheduler. The lock's name is "gocron:" followed by the job's name, so name each job with
-// gocron.WithName. Give its expression a time zone; see the package comment.
+// gocron.WithName. Give its expression a time zone; see the package comment. If failed or missed runs must be retried,
+// use [Run] instead of gocron.
 //
 // Don't combine it with gocron.LimitModeWait unless [AtLeast] exceeds the longest wait in the queue. gocron takes the
 // lock only when it dequeues a job, so a job that has waited longer runs a second time. Use gocron.LimitModeReschedule.

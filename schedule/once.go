@@ -14,8 +14,9 @@ import (
 // recently (see [AtLeast]), the function returns nil without waiting or running job. Pass it to gocron.NewTask, or call
 // it directly. A job that uses Once doesn't need [NewLocker] too.
 //
-// Once doesn't retry a run that fails, or catch up on a run that is missed; [Run] does. Give the scheduler the same
-// time zone in all processes; see the package comment.
+// Once doesn't retry a run that fails, or catch up on a run that is missed, so prefer [Run] unless you must keep your
+// scheduler or share the job with Java. Give the scheduler the same time zone in all processes; see the package
+// comment.
 //
 // The job's context is canceled when the caller's context is, and also when the lock is lost. After a loss,
 // context.Cause matches holdfast.ErrLost, and the job must stop because another process may run it.
@@ -32,6 +33,20 @@ import (
 //   - Any other error of rlock.Locker.TryLock.
 //
 // Errors are also logged, except for the job's own error and a cancellation by the caller.
+//
+// # While Java still runs the job
+//
+// Use Once, not Run, until no Java process has the job, and schedule it at the same times as Java. Both sides must keep
+// the lock for a minimum time (see [AtLeast]). Otherwise a short job has finished when the other side tries the lock,
+// and runs again.
+//
+//   - With Redisson, use the same name, and let Java call tryLock(0, leaseTime, unit) without unlocking.
+//   - With a Redis provider of ShedLock, use a client with holdfast.WithStringLocks and without holdfast.WithPrefix, as
+//     in the ShedLock example. The name is ShedLock's key, such as "job-lock:default:report" for the lock "report" in
+//     the environment "default". A Java run that outlasts lockAtMostFor can delete Go's lock, unless ShedLock has
+//     safeUpdate.
+//   - If ShedLock keeps its locks in a database, Go can't share them. Move the job from Java to Go in one step between
+//     two runs.
 func Once(client *holdfast.Client, name string, job func(ctx context.Context) error, opts ...Option) func(ctx context.Context) error {
 	name = strings.Clone(name)
 	r := newRunner(client, opts)
@@ -71,7 +86,8 @@ func Once(client *holdfast.Client, name string, job func(ctx context.Context) er
 type runningOnce struct{ name string }
 
 // JobWrapper returns a cron.JobWrapper. Of all processes that wrap a job with this name, one runs it
-// each time. Errors are logged. Give the expression a time zone; see the package comment.
+// each time. Errors are logged. Give the expression a time zone; see the package comment. If failed or missed runs
+// must be retried, use [Run] instead of robfig/cron.
 //
 // A robfig/cron job has no context, so it can't notice that its lock was lost. If it must stop in that
 // case, call the result of [Once] from a cron.FuncJob.

@@ -14,10 +14,12 @@ const defaultAtLeast = 9 * time.Second
 
 // AtLeast keeps a job's lock reserved for at least d from the start of the job, even if it finishes sooner.
 // The default is 9 s. With 0, the lock is held only while the job runs. Any other d below 1 ms
-// makes each run fail with holdfast.ErrInvalid.
+// makes each run fail with holdfast.ErrInvalid. A job that takes longer than d holds the lock until it finishes,
+// and the runs that are due meanwhile are skipped.
 //
-// Set d above the clock skew between your processes, and below the interval between runs. If possible,
-// add the command timeout (3 s by default), because an attempt to acquire the lock can take that long.
+// Set d above the clock skew between your processes plus any delay in starting the job, and below the interval between
+// runs. If possible, add the command timeout (3 s by default), because an attempt to acquire the lock can take that
+// long.
 //
 //   - If d is too short, a process whose clock is behind, or whose scheduler has queued the job, runs it a
 //     second time.

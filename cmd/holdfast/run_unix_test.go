@@ -198,10 +198,10 @@ func TestMinimumTimeNeedsNoSecondCommand(t *testing.T) {
 	require.Greater(t, admin.PTTL(t.Context(), lockName(t)).Val(), 59*time.Minute)
 }
 
-// The crontab line in docs/jobs.md runs the job once across three machines.
+// The crontab line in docs/guide/jobs.md runs the job once across three machines.
 func TestCrontabLineRunsTheJobOnce(t *testing.T) {
 	t.Parallel()
-	guide, err := os.ReadFile("../../docs/jobs.md")
+	guide, err := os.ReadFile("../../docs/guide/jobs.md")
 	require.NoError(t, err)
 	line := regexp.MustCompile(`(?m)^0 3 \* \* \* +\S+/holdfast (.* --) \S+$`).FindSubmatch(guide)
 	require.NotNil(t, line)
