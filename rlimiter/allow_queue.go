@@ -183,7 +183,7 @@ func (s *allowQueues) ask(q *allowQueue, cancel context.CancelFunc) int {
 	return q.asked
 }
 
-// distribute ends the calls that the result of an operation decides. The others stay assigned, to the next one.
+// distribute completes the calls that this reply or error decides. The other calls wait for the next command.
 func (s *allowQueues) distribute(q *allowQueue, a allowance, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -48,7 +48,7 @@ type pendingOp struct {
 type queue struct {
 	client     *Client
 	key        string
-	wake       chan struct{} // one slot; what is pending has changed, or its turn has started
+	wake       chan struct{} // one slot; wakes the sender when operations change or the throttle admits it
 	isHeldBack atomic.Bool   // the next command waits for its turn
 
 	// Guarded by Client.mu.

@@ -23,7 +23,7 @@ func (s *Scheduler) FollowUp(queue Queue, status Status, offer func()) {
 	at := time.Now().Add(status.CheckIn + Rounding)
 	if earlier, ok := s.followUps[queue]; ok {
 		if status.OfferEnds > 0 && (status.CheckIn == 0 || earlier.at.After(at)) {
-			return // it covers this command's offers too
+			return // the existing timer also covers this command's offers
 		}
 		earlier.timer.Stop()
 		delete(s.followUps, queue)
