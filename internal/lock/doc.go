@@ -28,9 +28,54 @@
 // After a timeout the sender decides again instead of repeating the old command. Semaphores, latches and
 // limiters send increments, which must be deduplicated. They use package numbered instead.
 //
-// The claim belongs to the client, not to the caller for which it was requested, and one command serves everybody
-// that it can. Locking, unlocking and canceling take amortized constant or logarithmic time. A command, a loss and a
-// query may scan the waiters or grants that they concern.
+// # Under load
+//
+// A queue must not make each grant slower or more costly, or it would never drain. These rules prevent that:
+//
+//   - A first attempt waits for its turn in package throttle before its command is built (attempt.go).
+//   - An acquire is made for the client, not for one caller. The caller that gets the lock is chosen when the reply
+//     arrives (acquire.go).
+//   - One command serves as many waiters as possible (readers.go, fair.go).
+//   - A waiter whose deadline is near is passed over (sched.Line). fair.go has its own logic for that, because a waiter
+//     of a fair lock must first give up its ticket in Redis.
+//   - Clients wait in one queue, and a release wakes only the clients that can proceed (clients.go).
+//   - Locking, unlocking and canceling take amortized constant or logarithmic time. That relies on the containers
+//     listed below, and on the index of enclosing holds in package owner. A command, a loss and a query may scan the
+//     waiters or grants that they concern.
+//
+// # Fast paths
+//
+// Inline send (sender.go). The caller sends the command itself if no other command of the client is in flight and the
+// last reply took under 5 ms. The caller must still be able to return if its context is canceled, but only a deadline
+// can interrupt a go-redis read. So an inline command has a deadline of 40 to 50 ms, after which a goroutine retries
+// it. Inline sending needs ContextTimeoutEnabled, which Open sets, and isn't used on a cluster or with WithReplicas. It
+// isn't used with TLS or Sentinel either, because the deadline closes the connection, and a new connection is expensive
+// there.
+//
+// Local handoff (handoff.go). A client that has acquired a lock gets a time slice of 20 round trips, between 10 and 200
+// ms. During that time a released plain lock passes to the next local waiter in memory, and one update confirms many
+// releases. A fenced lock passes with one acquire, which issues the next token. The slice is shorter while Redisson
+// contends for the lock, and a TryLock that bypasses the queue of clients gets no slice.
+//
+// Shared reads (readers.go). One acquire asks for all waiting readers. If a reply shows no waiting writer, then for one
+// time slice a reader that arrives while a command is in flight gets its hold in memory.
+//
+// Local re-entry (reentry.go). A nested hold needs no command unless it lasts 10 ms or becomes the oldest hold. The
+// re-entry waits for Redis if it has a fixed lease or a minimum hold time, if the enclosing hold has a fixed lease, or
+// if it belongs to a read-write lock. Beyond 100 levels of nesting, releasing a nested hold doesn't wait for Redis,
+// unless the hold has a fixed lease or a minimum hold time.
+//
+// Every grant in memory needs at least half of the lease left, and none is made with WithReplicas.
+//
+// # Adding a rule for one hold
+//
+// Store the state of such a rule in the grant, not in the lease. All auto-renewed grants of an entry share one lease,
+// and a local handoff passes that lease on to the next caller. Extend shows what it costs to change the shared lease:
+// an extended exclusive lock can't be handed off, and a reader's extension must be removed when that reader unlocks
+// (extension.go).
+//
+// All paths create grants in addGrantLocked. A grant that reaches its maximum hold time (limit.go) ends like an expired
+// grant: its context is canceled, and the lock is released after the safety margin.
 //
 // # Layers
 //
@@ -126,10 +171,10 @@
 //
 // # Invariants
 //
+// ARCHITECTURE.md lists the invariants that this package shares with the scripts and with other packages.
+//
 //   - Live grants imply an owned claim.
 //   - After a release is sent, nobody gets a grant until a new acquire is granted.
-//   - A holder ID is never reused, so a delayed duplicate finds nothing that it could change.
-//   - A lease counts from the moment its command was sent.
 //   - A hold's context ends before its loss is logged, and before the next waiter gets the lock. After a loss,
 //     only Err is certain to report that by then; Done may close a moment later.
 //   - An expired grant blocks local waiters until its safety margin has passed or its holder calls Hold.Unlock.

@@ -58,7 +58,14 @@ type Kind struct {
 	TokenKey func(key string) string
 	// HolderReleases means that a holder always releases after its context ends, so Shutdown only cancels it.
 	HolderReleases bool
-	// SharesWithStrings means that the scripts may reply codeString.
+	// SharesWithStrings means that another library may hold the name as a string, so the scripts may reply codeString.
+	//
+	//   - parseList turns that code into "busy" for an acquire, and into "not held" for any other command. So the state
+	//     machines need no extra state.
+	//   - The other library publishes nothing when it releases the lock, so waiting clients poll (stringPoll).
+	//   - The other library's waiters poll too, and acquire the lock only if they find it free. So the time slice is zero,
+	//     and the client releases the lock in Redis after every hold.
+	//   - IsLocked runs a script instead of a plain read, and counts a string as a holder.
 	SharesWithStrings bool
 	// Queue is set if waiters queue in Redis.
 	Queue *Queue

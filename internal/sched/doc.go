@@ -48,8 +48,7 @@
 //
 //   - A client is killed. Nobody receives its offer, so the same walk goes on to the next ticket.
 //   - A client is frozen. The client whose command made the offer follows it up after the grace, also if it is closing.
-//   - A live client is taken for dead, because its messages are lost, late or uncounted. Its next attempt restores its
-//     ticket at the same place, and the client then polls for its offer.
+//   - A live client is taken for dead. See the next section.
 //   - A holder dies, or a limiter's permits return. The front makes an attempt at that time, and the others a little
 //     later: at most a grace for each client ahead.
 //   - The ticket of a failed client holds a limiter's permits back. It expires within a poll interval, and those that
@@ -58,6 +57,20 @@
 //   - The queue is denied, or its slot is migrating. Clients listen on the shared channel and race.
 //
 // Package integration/simulation/liveness checks the resulting bounds over random workloads.
+//
+// # A client that misses its turn
+//
+// A dead client must not block the queue. So a walk removes a ticket if its client doesn't take an offer within the
+// grace, or if the server counts no subscriber when it publishes the notification.
+//
+// That can also happen to a live client whose notifications are lost, late or uncounted. The client's next attempt, at
+// most one poll interval later, restores the ticket at its old place, because a client that always rejoined at the back
+// would starve. The client then polls instead of relying on notifications: every 25 ms at the front, every 50 ms in
+// second place, and so on. The fast polling ends when the client is served or one poll interval has passed. Each time
+// that the ticket is restored again, the fast polling lasts twice as long.
+//
+// As a result, a client that receives no notifications at all gets about one turn per poll interval at a busy name,
+// instead of an equal share.
 //
 // # Files
 //

@@ -34,6 +34,26 @@
 // Afterwards it gets only what the tickets ahead of it can't use. An ask takes whatever is free only if none of its
 // callers waits.
 //
+// # An example
+//
+// Client B holds the only permit of an expirable semaphore with a limit (WithLimit), and a caller of client A wants it.
+// The scripts named permits_*.lua are in package rsemaphore.
+//
+//  1. rsemaphore/acquire.go builds a [Request]. The method request in rsemaphore/counter.go selects the queue of its
+//     limit.
+//  2. Acquire of package object makes the request visible to reports and Shutdown, and blocks in [Loop.Enqueue].
+//  3. The queue builds an ask for the waiters of A. The request's [Acquirer] builds the operation, and later decodes
+//     its reply. Package numbered sends the ask so that it runs at most once.
+//  4. Redis refuses the ask, and adds A's ticket to the queue of clients.
+//  5. A subscribes to the shared channel if its ticket is first, and otherwise to its own channel. A then asks again,
+//     because it may have missed an offer in between.
+//  6. B releases the permit. The release calls [Loop.Releasing], so that permits_settle.lua offers the permit in the
+//     same command to the first ticket that it fits.
+//  7. A receives the message and asks again, and permits_acquire.lua grants the permit. A's ticket is removed, or goes
+//     to the back if A has more waiters.
+//
+// If A is frozen, B offers the permit to the next ticket when the offer to A lapses.
+//
 // # Files
 //
 //	loop.go      Loop, which a client's waits share
