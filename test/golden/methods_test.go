@@ -9,14 +9,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// For every method of Redisson's locks and synchronizers, the porting guide's table for its type lists a
+// For every method of Redisson's locks and synchronizers, the table for its type in docs/redisson-methods.md lists a
 // counterpart or the reason why there is none.
 func TestEveryMethodHasACounterpart(t *testing.T) {
 	record, err := os.ReadFile("testdata/redisson-methods.txt")
 	require.NoError(t, err)
-	guide, err := os.ReadFile("../../docs/redisson.md")
+	page, err := os.ReadFile("../../docs/redisson-methods.md")
 	require.NoError(t, err)
-	tables := tablesOf(string(guide))
+	tables := tablesOf(string(page))
 	methods := 0
 	var table string
 	for line := range strings.Lines(string(record)) {
@@ -36,22 +36,21 @@ func TestEveryMethodHasACounterpart(t *testing.T) {
 		if strings.Contains(method, "(options.CommonOptions)") {
 			method = "options.CommonOptions" // one line for all of them
 		}
-		require.Contains(t, tables[table], "`"+method+"`", "in the guide's table of %s", table)
+		require.Contains(t, tables[table], "`"+method+"`", "in the page's table of %s", table)
 	}
 	require.Greater(t, methods, 100)
 	require.Len(t, tables, 8)
 }
 
-// tablesOf returns the guide's tables by type. The type is the first word of the table's heading, or the title of
-// its first column.
-func tablesOf(guide string) map[string]string {
-	types := regexp.MustCompile("^(?:## (?:[A-Za-z]+: )?(R[A-Z][A-Za-z]+)\\b|\\| `(RedissonClient)` \\|)")
+// tablesOf returns the page's tables by type. The type is the heading of the table's section.
+func tablesOf(page string) map[string]string {
+	types := regexp.MustCompile(`^## (R[A-Z][A-Za-z]+|RedissonClient)\b`)
 	tables := make(map[string]string)
 	var table string
-	for line := range strings.Lines(guide) {
+	for line := range strings.Lines(page) {
 		switch found := types.FindStringSubmatch(line); {
 		case found != nil:
-			table = found[1] + found[2]
+			table = found[1]
 		case strings.HasPrefix(line, "## "):
 			table = ""
 		case table != "" && strings.HasPrefix(line, "| "):
