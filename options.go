@@ -148,27 +148,15 @@ func WithFairTimeout(d time.Duration) Option {
 // earlier commands, the time in that queue doesn't count toward d.
 //
 // Set ReadTimeout to at most d/2 to leave time for a retry. [Open] does that for you. The default of go-redis is 5 s.
+//
+// Under a CPU limit, calls can fail with [ErrUnavailable] although Redis is idle, because each step of a command waits
+// for its goroutine to run. Raise the CPU limit or d. Renewals have a longer timeout, half of the remaining lease, so a
+// hold with the default lease survives when every step takes 0.7 s.
 func WithCommandTimeout(d time.Duration) Option {
 	if d < time.Millisecond || d > time.Minute {
 		return invalidOption("WithCommandTimeout(%v): the timeout must be between 1ms and 1m", d)
 	}
 	return validOption(func(s *settings) { s.svc.CommandTimeout = d })
-}
-
-// WithLoadSheddingAbove sets the rate of new calls, per second and server, up to which the client never sheds load. The
-// default is 500, which is a few percent of what Redis can serve.
-//
-// If calls arrive faster than that, and callers give up because replies are slow, the client sends fewer calls, so that
-// the others are served in time. It still sends at least that rate, because slow replies may have a cause that sending
-// less doesn't cure. A fixed limit of 1,000 new calls in flight applies at any rate.
-//
-// Use 0 if many clients, each below the rate, can together saturate their Redis. They then shed load at any rate, even
-// if another application makes Redis slow. math.MaxInt turns shedding off. callsPerSecond must not be negative.
-func WithLoadSheddingAbove(callsPerSecond int) Option {
-	if callsPerSecond < 0 {
-		return invalidOption("WithLoadSheddingAbove(%d): the rate must not be negative; math.MaxInt turns shedding off", callsPerSecond)
-	}
-	return validOption(func(s *settings) { s.shedAbove = callsPerSecond })
 }
 
 // WithPollFallback sets how long a waiter waits for a notification before it polls Redis. This limits the delay
@@ -193,13 +181,17 @@ func WithPubSubIdleTimeout(d time.Duration) Option {
 // WAIT n timeout after each of those scripts. By default it waits for no replicas. (By default Redisson waits
 // up to 1 s for all known replicas, and requires one of them to acknowledge.)
 //
-// If n covers every replica that can be promoted, a lock survives a failover. A former primary that is cut off from
-// its replicas can't renew leases either.
+// If n covers every replica that can be promoted, a lock survives a failover, except during a slot migration (see
+// docs/reliability.md). A former primary that is cut off from its replicas can't renew leases either.
 //
 // If too few replicas acknowledge an acquisition in time, it is undone and the call returns a [NotReplicatedError].
 // Even a blocking call returns at once, so that the caller can decide whether to retry. (The Allow of a quota or a rate
 // limiter is not undone.) A renewal with too few acknowledgments is retried until the lease expires, and then the hold
 // is lost.
+//
+// The option covers the writes that a caller relies on to proceed: acquisitions, renewals, Extend, Detach, stored
+// results and the records of jobs. A failover can still lose other changes, such as a release, TrySetPermits,
+// AddPermits, TrySetCount, CountDown or RaiseToken.
 //
 // n must be at least 1. timeout is rounded up to whole milliseconds and counts toward the [Wait] option. It must be:
 //

@@ -47,6 +47,9 @@
 //
 // Code that relies on thread-based ownership can set an explicit owner with holdfast.WithOwner.
 //
+// A caller can nest 10,000 holds of one lock; the next call returns ErrInvalid. All holds of one explicit owner count
+// as nested, including the holds of concurrent readers.
+//
 // # Losing a hold
 //
 // [Hold.Context] is canceled before the lock's key can expire in Redis. If Redis loses the key
@@ -55,4 +58,36 @@
 //
 // The context's Err method reads the clock, so it is accurate even if the process was suspended
 // and timers fire late. Contexts derived from it are canceled a moment later.
+//
+// # Order of waiters
+//
+// A [FairLock] serves all callers in the order in which they reach Redis. The other locks follow these rules, which may
+// change between releases and don't affect safety:
+//
+//   - Clients take turns, however many callers each client has. Each client serves its own callers in order. If the ACL
+//     denies access to the queue, clients race for each release.
+//   - A caller whose context is about to end is passed over while others wait, because its work would fail anyway. That
+//     happens only in the last quarter of the caller's time, which should cover the work and three round trips. So
+//     choose a deadline of at least 4 × (hold time + 3 round trips). To keep your place until the end, use [Wait] and a
+//     context without a deadline.
+//   - A call that doesn't wait, such as TryLock, can overtake the waiters of other clients.
+//   - Spin locks and Redisson ignore the queue, so the waiters of a spin lock can starve. The queue can't tell a
+//     watcher, such as holdfast watch, from a Redisson waiter, and briefly leaves the lock free for it. So a watcher
+//     slows a saturated lock a little.
+//
+// # What one name can serve
+//
+// When callers queue for one name, each caller takes its hold time plus about this many round trips:
+//
+//	Lock, SpinLock        none, if the lock passes between the callers of one client
+//	FencedLock            one
+//	FairLock, write lock  two
+//	MultiLock             two for two members, about four for three members
+//	QuorumLock            two, or three while other processes wait
+//
+// For example, with holds of 8 ms and a round trip of 1 ms, a fair lock serves about 100 callers per second.
+//
+// A lock that is released in Redis after every hold takes two round trips. That is the case with [Lease], [AtLeast], an
+// Extend beyond the client's lease, or an explicit owner. With holdfast.WithReplicas or holdfast.WithStringLocks, it is
+// the case for every hold of a plain lock.
 package rlock

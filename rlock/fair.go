@@ -36,6 +36,10 @@ import (
 //
 // A MultiLock waits for one member at a time, and has no ticket in the queues of the others. It can
 // starve if several of its members are fair locks that always have waiters.
+//
+// Use a [Lock] for queues of more than about a hundred waiters. As in Redisson, each waiter that leaves a FairLock
+// moves the expiry of all tickets behind it. According to SLOWLOG, that blocks Redis for under 2 ms with 400 waiters,
+// and for 4 to 9 ms with 2,000.
 type FairLock struct{ single }
 
 // NewFairLock creates a FairLock.

@@ -28,7 +28,7 @@ end
 return 0`)
 
 // Releasing a fair lock or joining its queue is fast however long the queue is. Acquiring it or leaving the
-// queue moves up all later tickets, as Redisson does, and so takes linear time (docs/reliability.md).
+// queue moves up all later tickets, as Redisson does, and so takes linear time (see FairLock).
 func TestLongFairQueueKeepsScriptsFast(t *testing.T) {
 	const waiters, limit, each = 2000, 200, 10
 	const wait = 5 * time.Minute

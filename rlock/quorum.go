@@ -26,6 +26,20 @@ import (
 // server needs its own client. Because there are several clients, Hold.Detach returns ErrInvalid. The
 // fencing token is 0.
 //
+// Use a quorum if work must go on while a server is down, or if a failover must not lose a lock. One server with
+// replicas and holdfast.WithReplicas is the alternative. Against a paused holder that writes late, only a [FencedLock]
+// helps. If work that is done twice only wastes time, a plain [Lock] is enough.
+//
+// # Requirements
+//
+//   - The servers are independent: no replication between them, and no shared machine or disk. Quorum can't detect two
+//     addresses for one server.
+//   - A server that has lost data stays offline for a whole lease, as after a restart without persistence or with
+//     appendfsync everysec. Otherwise it can be part of two majorities at once.
+//   - No server's clock jumps, because each server measures the lease itself.
+//   - Few callers use TryLock without [Wait] on the same name. Such calls don't queue, cost one command per server, and
+//     can split the vote.
+//
 // # Acquiring
 //
 // An attempt sends a request to all members concurrently. Each has a tenth of the lease to reply, but
@@ -36,7 +50,8 @@ import (
 // A failed attempt releases all members. A call that may wait then blocks on one member, called the gate,
 // like any other waiter for that member. The gate's queue serves the waiting processes in order. Once the
 // call has acquired the gate, it tries the other members. If the gate's server doesn't reply, or if the
-// gate stays held by a holder without a majority, the call repeats the attempt on all members.
+// gate stays held by a holder without a majority, the call repeats the attempt on all members. So waiters leave
+// a server that has stopped replying, usually within a second.
 //
 // Callers of one process that wait for the same members form a queue, whether or not they share a
 // QuorumLock. Only one caller at a time sends commands to Redis. The callers are served in order of
@@ -51,7 +66,10 @@ import (
 // backoff. It does so for at most the command timeout, or half of its AtLeast time if that is shorter. It
 // stops as soon as it sees that one owner has a majority, or that a member is reserved by AtLeast. On a
 // slow network with a server down, the retries can end without a winner, and every caller gets
-// ErrNotAcquired. See docs/quorum.md.
+// ErrNotAcquired, although nobody ran the work. That takes many contenders, and round trips above about 100 ms.
+//
+// Wait keeps the callers retrying for longer. For a job with AtLeast, use Wait only if the job is idempotent or the
+// wait is well below AtLeast. Otherwise a caller that still waits when the minimum hold time ends runs the job again.
 //
 // Members that reply after the majority are acquired in the background, within their command timeout.
 // A late member joins the hold only if the majority has been held without interruption; otherwise it
@@ -68,6 +86,20 @@ import (
 // wrapper that overrides Unlock doesn't see the release. A member that is released through its own
 // Locker leaves the hold. If it is then acquired separately, Hold.Unlock doesn't release it.
 //
+// # While a server is down
+//
+// The client of that server logs "hold lost" at level Error when its lease expires, although the quorum's hold
+// survives. Allow for this in alerts, for example by giving each client's logger an attribute that names its server.
+//
+// Shutdown of that client takes seconds, because it waits for replies. Give it a context with a deadline, and shut the
+// clients down concurrently.
+//
+// # Throughput
+//
+// At best, a quorum is acquired once per hold time plus two round trips. Under overload it reaches 90 to 99 % of that
+// rate with one process, and 65 to 97 % with four. "make load RUN=quorum/overload" measures this in fake time, with
+// round trips of 0.1 to 20 ms.
+//
 // # Safety
 //
 // The safety of Redlock is disputed. Martin Kleppmann (“How to do distributed locking”,
@@ -79,9 +111,6 @@ import (
 // Both agree on the remedy where a mistake would corrupt data: the resource must reject late writes.
 // For that, use the token of a [FencedLock] on one server. A quorum protects against the loss of
 // servers, not against a holder that keeps working after its lease has expired.
-//
-// A server that restarts without its data must stay offline for a whole lease. Otherwise it can be
-// part of two majorities at once. See docs/quorum.md.
 type QuorumLock struct {
 	composite
 	lease   time.Duration // of a renewed hold: the shortest lease among the members' clients
@@ -172,8 +201,10 @@ func (l *QuorumLock) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
 //
 // Errors are those of Lock, and:
 //   - ErrNotAcquired if so many members are busy that no majority is possible, or if the lock is
-//     reserved (see AtLeast). The error is a *NotAcquiredError.
-//   - ErrUnavailable if the members that didn't reply could have completed a majority.
+//     reserved (see AtLeast). The error is a *NotAcquiredError, whose Remaining says when enough members
+//     may be free.
+//   - ErrUnavailable if the members that didn't reply could have completed a majority. It wraps their
+//     errors, or says "no majority" if the other members were partly granted and partly busy.
 func (l *QuorumLock) TryLock(ctx context.Context, opts ...Option) (*Hold, error) {
 	return l.call(ctx, "quorum", opts, false, l.acquire)
 }

@@ -1,6 +1,6 @@
 // Package sched decides who goes next: among the callers of one client, and among the clients that wait for one name.
 // It grants nothing. If its state is lost, denied or wrong, order and cost suffer, but safety doesn't. A grant costs
-// about five commands, however many clients wait. Tickets expire if a stuck slot migration keeps their clients out.
+// at most eleven commands, however many clients wait. Tickets expire if a stuck slot migration keeps their clients out.
 //
 // # Within a client
 //

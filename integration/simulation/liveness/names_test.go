@@ -29,7 +29,7 @@ const (
 )
 
 // isServed reports whether a request has succeeded in time. Do returns only after the release, so the release counts where
-// docs/load.md promises that: in an overload of a nearby server, unless a large fleet has mixed deadlines.
+// WithLoadSheddingAbove promises that: in an overload of a nearby server, unless a large fleet has mixed deadlines.
 func (h *streamHistory) isServed(v *visit) bool {
 	countsRelease := h.load > 1 && max(h.roundTrip, h.newRoundTrip) <= usualDeadline/20 && (h.clients < 50 || len(h.limits) == 1)
 	return v.err == nil && (!countsRelease || v.deadline == 0 || v.released-v.arrived <= v.deadline)
