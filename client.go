@@ -92,19 +92,22 @@ type Client struct {
 //
 // rdb can be a *redis.Client, a failover client or a *redis.ClusterClient. A *redis.Ring is not supported: when a
 // shard fails, it moves keys to another shard, where a held lock appears to be free. A *redis.MultiDBClient is
-// unsafe for the same reason. New accepts it, but logs an error, and [Client.Diagnose] reports it.
+// unsafe for the same reason. New accepts it, but logs an error, and [Client.Diagnose] reports it. For a
+// *redis.AutoPipeliner, pass its underlying client.
 //
 // rdb can also be a wrapper that embeds one of these clients, or that returns the client from a method with the
 // signature Unwrap() redis.UniversalClient. Commands go through the wrapper, except for commands to a particular node
 // of a cluster, which also miss the cluster client's own hooks. Some pipelines go through its method Watch, without
 // keys. Any other wrapper must wrap a single-server client or a failover client.
 //
-// Configure rdb as follows:
+// New doesn't change the settings of rdb. If a timeout or backoff is 100 s or more, the log and [Client.Diagnose] warn
+// that it may lack its unit. Configure rdb as follows:
 //
 //   - Set ReadTimeout to 1.5 s, which is half of the default command timeout. See [WithCommandTimeout].
 //   - Set ContextTimeoutEnabled. On a single server without TLS, that also cuts the time of an uncontended lock by
 //     about a third, because the calling goroutine then sends the command itself. If there is no reply within 50 ms,
-//     that connection is closed and the Client retries in the background.
+//     that connection is closed and the Client retries in the background. Without this setting, disable the maintenance
+//     notifications of go-redis (MaintNotificationsConfig), which raise its timeouts and leave no time for a retry.
 //   - If your own Dialer does the TLS handshake, set TLSConfig too, so that the Client knows that connections are
 //     expensive.
 //   - Set DialerRetries to 1. Set DialTimeout to 15 s with TLS on a single server or under Sentinel, and otherwise to
@@ -114,6 +117,10 @@ type Client struct {
 //   - Make each hook wait for the next hook and return its result. A command that a hook abandons may still run.
 //   - Don't retry in a hook. Every call but a quota's Allow would still take effect once. But the Client can't see why
 //     the earlier attempt failed, so errors are less exact: Unlock may overlook a loss, or report one after a failover.
+//
+// For a password that expires, such as an IAM token of ElastiCache, set CredentialsProviderContext, as the example
+// does. Return a cached token, because the function's time counts toward the timeout of the command that opens the
+// connection. Holds survive when the server closes old connections.
 //
 // go-redis doesn't move subscriptions to the new primary after a Sentinel failover. So while a failover client has
 // waiters and receives no messages, it sends CLIENT INFO twice per second to detect a new primary.

@@ -42,7 +42,7 @@ func TestNewRejectsUnsupportedClients(t *testing.T) {
 	}
 }
 
-// This is the recipe of docs/servers.md.
+// This is the recipe of ExampleNew_rotatingCredentials.
 func TestHoldSurvivesRotatedCredentials(t *testing.T) {
 	t.Parallel()
 	ctx, admin := t.Context(), redistest.For(t).Client(t)

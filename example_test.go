@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -54,6 +55,27 @@ func ExampleNew() {
 	// Output:
 	// locked: true
 	// <nil> <nil> <nil>
+}
+
+// A password that expires is read for each new connection. ClusterOptions and FailoverOptions have the same field.
+func ExampleNew_rotatingCredentials() {
+	var token atomic.Pointer[string]
+	token.Store(new("first token")) // store the next token before this one expires
+
+	options := server.Options() // with the timeouts that New lists, and a TLSConfig
+	options.CredentialsProviderContext = func(context.Context) (user, password string, err error) {
+		return "default", *token.Load(), nil
+	}
+	rdb := redis.NewClient(options)
+	defer rdb.Close()
+	client, err := holdfast.New(rdb, holdfast.WithCommandTimeout(time.Minute))
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer client.Shutdown(context.Background())
+	fmt.Println(client.Ping(context.Background()))
+	// Output: <nil>
 }
 
 // The error reports who holds the lock, and for how long.

@@ -20,11 +20,12 @@ import (
 //
 // The user and password are for Redis itself. Use the parameters sentinel_username and sentinel_password if the
 // sentinels require credentials. The default port is 6379 for Redis and 26379 for sentinels, and the default host
-// is localhost. On a cluster, a database other than 0 needs Valkey 9; other servers reject every call.
+// is localhost. On a cluster, a database other than 0 needs Valkey 9 with cluster-databases; other servers reject
+// every call.
 //
 // The scheme may be in upper case, and may have valkey in place of redis. White space, quotes and a byte order mark
 // around the URL are ignored. Any other part of the URL that Open doesn't support is an error. Percent-encode
-// special characters of the password, as [net/url.UserPassword] does.
+// special characters of the password, as [net/url.UserPassword] does: # is %23, / is %2F, ? is %3F and % is %25.
 //
 // Every form accepts the URL parameters of go-redis, such as read_timeout and pool_size. dial_timeout defaults to
 // the command timeout (see [WithCommandTimeout]). read_timeout defaults to half of it (at least 500 ms), which leaves
@@ -86,9 +87,12 @@ func Open(url string, opts ...Option) (*Client, error) {
 // Dial returns a go-redis client for a URL of the form that [Open] accepts. It doesn't contact Redis. Use it if you
 // also need Redis for your own commands: pass the result to [New], and close it after the holdfast client.
 //
-// Unlike in Open, dial_timeout and read_timeout have the defaults of go-redis, 5 s each. Maintenance notifications
-// have the default of go-redis too. On a cluster, read_only, route_by_latency and route_randomly send your read-only
-// commands to replicas. The commands of holdfast still go to primaries.
+// Unlike in Open, dial_timeout and read_timeout have the defaults of go-redis, 5 s each. That leaves no time for a
+// retry, so put read_timeout=1500ms in the URL. Maintenance notifications have the default of go-redis too. As with
+// Open, closing a connection discards its unsent data.
+//
+// On a cluster, read_only, route_by_latency and route_randomly send your read-only commands and unsharded subscriptions
+// to replicas. The other commands of holdfast still go to primaries.
 //
 // ContextTimeoutEnabled is set, and applies to your commands too. When the deadline of its context passes, even a
 // blocking command returns and its connection is closed. The command may still run on the server.

@@ -13,16 +13,20 @@ type checker interface {
 	Diagnose(context.Context) ([]Check, error)
 }
 
-// Ping checks that this client's locks will work. Use it at startup and in readiness probes.
+// Ping checks that this client's locks will work. Use it at startup and in readiness probes, but not in a liveness
+// probe, because a restart doesn't repair Redis. It opens a pub/sub connection for each primary, so call it every few
+// seconds at most, not per request.
 //
-// It sends the commands that a lock uses to every primary that can store one of the client's locks. It uses the
-// client's prefix, and waits for the replicas of [WithReplicas]. It needs the ACL permissions of [Client.Lock],
-// acquires no lock and leaves no keys behind. Ping blocks for a few round trips. It retries for the command timeout if
-// Redis doesn't reply, and returns early if ctx is canceled.
+// Ping sends the commands that a lock uses to every primary that can store one of the client's locks, which is only one
+// primary if the prefix has a hash tag. It uses the client's prefix, and waits for the replicas of [WithReplicas]. It
+// needs the ACL permissions of [Client.Lock], and doesn't check those of other primitives. It acquires no lock and
+// leaves no keys behind. Ping blocks for a few round trips. It retries for the command timeout if Redis doesn't reply,
+// and returns early if ctx is canceled.
 //
 // The error text says what is wrong and how to fix it. These errors mean that locks won't work:
 //
 //   - [ErrUnavailable] if a primary doesn't reply, is a replica or is loading its data, or if a slot has no primary.
+//     That can pass by itself, so don't exit because of it.
 //   - [ErrDenied] for a wrong password, an untrusted TLS certificate, a missing ACL permission, full memory, or a
 //     single-server client on a cluster.
 //   - [ErrNotReplicated] if too few replicas acknowledge a write.
@@ -49,10 +53,29 @@ func (c *Client) Ping(ctx context.Context) error {
 // Diagnose runs the checks of [Client.Ping] and a few advisory checks, and returns the result of each. It blocks like
 // Ping. The command holdfast doctor prints the same results.
 //
-// The checks are, in this order: connection, tls, version, topology, rights, eviction, persistence, replicas, pubsub
-// and round-trip. On a cluster each result is the worst of all primaries. A client of [Open] also asks each sentinel in
-// its URL for the primary, and topology fails if they disagree. Locks work unless a result is
-// [CheckFailed].
+// Locks work unless a result is [CheckFailed]. On a cluster each result is the worst of all primaries. The checks are,
+// in this order:
+//
+//   - connection fails without a reply, or for a wrong password or database. It warns of a timeout that may lack its
+//     unit.
+//   - tls fails if the handshake fails. It warns of an unverified certificate, and of an unencrypted connection to
+//     another host or through Sentinel.
+//   - version fails if the server is older than Redis 6.2.
+//   - topology fails for a replica, a sentinel, the wrong kind of client or a slot without a primary, and if the
+//     sentinels in the URL of [Open] name different primaries. It warns of a redis:// URL to a cluster node that serves
+//     all slots, and of a *redis.MultiDBClient.
+//   - rights fails if a command or key is denied. It warns if only the queue of waiting clients is denied.
+//   - eviction fails if memory is full. It warns if locks can be evicted.
+//   - persistence fails if the server rejects writes because it can't save. It warns if the append-only file is off, or
+//     isn't synced to disk (appendfsync no, no-appendfsync-on-rewrite yes). Without CONFIG GET, it passes if that file
+//     is on.
+//   - replicas fails if too few replicas acknowledge a write ([WithReplicas], min-replicas-to-write). It warns if there
+//     are replicas but locks don't wait for them, and of a timeout of WithReplicas that may lack its unit.
+//   - pubsub warns if a test message doesn't arrive, or if PUBLISH counts no subscribers, as through some proxies.
+//   - round-trip warns if two of nine replies take over a thirtieth of the command timeout, which is 100 ms by default.
+//
+// A check is skipped if it needs INFO and the server doesn't provide it. Grant INFO, or the eviction policy isn't
+// checked.
 //
 // A failed check is not an error of Diagnose. Its errors are [ErrClosed], the context's error, and [ErrInvalid] if
 // the client's prefix or name mapper yields invalid keys.

@@ -100,9 +100,6 @@ func TestCodeInDocs(t *testing.T) {
 	reference, err := filepath.Glob("../docs/*.md")
 	require.NoError(t, err)
 	for i, page := range slices.Concat([]string{"../README.md"}, guide, reference) {
-		if name := filepath.Base(page); name == "health.md" || name == "servers.md" { // their snippets need more than a client
-			continue
-		}
 		text, err := os.ReadFile(page)
 		require.NoError(t, err)
 		blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(text), -1)

@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"io"
-	"os"
 	"strings"
 	"testing"
 
@@ -111,20 +110,6 @@ func TestHelpHasExamples(t *testing.T) {
 		_, stdout, _ := inProcess(nil, command.Name, "--help")
 		require.Regexp(t, `(?s)\nExamples?:\n.*\n +holdfast `+command.Name+`\b`, stdout)
 	}
-}
-
-// The table at the end of docs/command.md matches the exit codes in the help of run.
-func TestExitCodesInDocsMatchHelp(t *testing.T) {
-	page, err := os.ReadFile("../../docs/command.md")
-	require.NoError(t, err)
-	tables := strings.Split(string(page), "|---|---|\n")
-	table := tables[len(tables)-1]
-	var want strings.Builder
-	for line := range strings.Lines(runExits) {
-		code, meaning, _ := strings.Cut(strings.TrimSpace(line), " ")
-		want.WriteString("| " + code + " | " + strings.TrimSpace(meaning) + " |\n")
-	}
-	require.Equal(t, want.String(), table)
 }
 
 func TestEnvironment(t *testing.T) {

@@ -23,9 +23,9 @@ type doctorCmd struct {
 func (doctorCmd) Help() string {
 	return `Sends the commands of a lock to every primary, and prints one line per check: connection, tls, version, topology, rights, eviction, persistence, replicas, pubsub and round-trip. What to do follows below. It acquires no lock and leaves no keys behind. Pass --prefix if the ACL user may access only such keys.
 
-A check is ok, skipped (it could not be made), a warning (locks work, with a risk) or failed (locks won't work).
+A check is ok, skipped (it could not be made), a warning (locks work, with a risk) or failed (locks won't work). --json prints {"ok": true, "checks": [...]}, where each check has a name, a status, a detail and, if there is any, advice.
 
-Exit codes: 0 if locks will work, even with warnings; 64 for a usage error; 69 if Redis did not reply or takes no writes now; 77 if ` + deniedHelp + `; 1 for any other failed check.
+Exit codes: 0 if locks will work, even with warnings; 64 for a usage error; 69 if Redis did not reply, is a replica, has a slot without a primary or rejects writes; 77 if ` + deniedHelp + `; 1 for any other failed check. With --strict a warning gives 1 too, although "ok" stays true. A skipped check never does.
 
 Examples:
 

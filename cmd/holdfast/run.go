@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	_ "embed"
 	"errors"
 	"fmt"
 	"os"
@@ -32,40 +33,11 @@ type runCmd struct {
 	Command  []string       `arg:"" passthrough:"partial" help:"Command and its arguments, preferably after --."`
 }
 
+//go:embed run_help.txt
+var runHelp string
+
 // Help returns the text that kong prints below the summary.
-func (runCmd) Help() string {
-	return `Like flock(1), but across machines: acquires the lock NAME, runs COMMAND, and releases the lock when COMMAND exits. If the service uses WithPrefix, pass --prefix or the full key. Put flags before -- and COMMAND; everything after COMMAND is passed to it. A script needs a #! line.
-
-Examples:
-
-  holdfast run deploy --wait forever -- ./deploy.sh
-
-  # Put this line in every machine's crontab. Only one runs the job.
-  0 3 * * *  holdfast run report --at-least 10m --quiet -- ./report.sh
-
-The lease is renewed while COMMAND runs. The lock can still be lost: Redis may lose the key or be unreachable, or a fixed --lease may expire. COMMAND then gets SIGTERM, followed by SIGKILL after --grace. The same happens when --at-most has passed.
-
-COMMAND runs in its own process group, and signals go to the whole group. It can still prompt on /dev/tty. If stdin is a terminal, COMMAND stays in the group of holdfast instead, and its descendants there take the place of the group. If holdfast is killed, COMMAND's own group is killed too (this needs /bin/sh). Without such a group, only COMMAND is killed, and only on Linux.
-
-holdfast forwards HUP, INT, QUIT, TERM, USR1 and USR2 to COMMAND, which may take any time to exit. If it exits after one of the first four, or is killed by a signal, the rest of its group gets --grace and then SIGKILL. The lock is held until they are gone. After a normal exit, background processes are left alone. While holdfast is waiting for the lock, these signals make it exit.
-
-COMMAND's environment has HOLDFAST_NAME, HOLDFAST_OWNER (the holder ID in Redis) and HOLDFAST_OUTER (the holder IDs of enclosing runs). A run nested in another run of the same NAME cannot acquire the lock, and prints a warning.
-
-The exit code is that of COMMAND, or one of those below. When holdfast itself causes the exit, it prints a line to stderr that starts with "holdfast:". A master name that no sentinel knows gives 77, or 69 while any sentinel is unreachable.
-
-` + runExits
-}
-
-// runExits lists the exit codes of run. docs/command.md has the same table.
-const runExits = `  64     usage error
-  69     Redis did not reply (within about 3 s, or by the end of --wait)
-  70     internal error
-  75     the lock is held, or reserved by --at-least; 0 with --quiet
-  76     the lock was lost, or --at-most passed, while COMMAND ran
-  77     denied: password, ACL, TLS, out of memory, unknown Sentinel master name
-  126    COMMAND is not executable
-  127    COMMAND was not found
-  128+n  signal n killed COMMAND, or interrupted the wait for the lock`
+func (runCmd) Help() string { return runHelp }
 
 // waitFlag is a duration or "forever".
 type waitFlag struct {

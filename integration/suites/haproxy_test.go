@@ -17,13 +17,13 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// behindHAProxy starts HAProxy with the configuration in docs/servers.md, in front of a primary and its replica.
+// behindHAProxy starts HAProxy with the configuration in docs/setup.md, in front of a primary and its replica.
 func behindHAProxy(t *testing.T, bin string) (p scenario.Place, primary, replica *redistest.Server) {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/servers.md")
+	page, err := os.ReadFile("../../docs/setup.md")
 	require.NoError(t, err)
 	_, config, found := strings.Cut(string(page), "```haproxy\n")
-	require.True(t, found, "docs/servers.md has no configuration for HAProxy")
+	require.True(t, found, "docs/setup.md has no configuration for HAProxy")
 	config, _, _ = strings.Cut(config, "```")
 
 	primary = redistest.Start(t)
