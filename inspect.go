@@ -75,7 +75,7 @@ func (c *Client) Inspect(ctx context.Context, name string) (Info, error) {
 // mapper that only adds a prefix or a suffix. With any other mapper, the pattern matches Redis keys and Info.Name
 // is the key.
 //
-// Locks uses SCAN with a count of 1,000, visits the masters of a cluster in turn, and pipelines its reads. An
+// Locks uses SCAN with a count of 1,000, visits the primaries of a cluster in turn, and pipelines its reads. An
 // unrelated key costs up to four plain commands; a script runs only for keys that look like a primitive. Each Info is
 // consistent, but the sequence as a whole is not a snapshot. A name that exists throughout the iteration is always
 // found. Memory use grows with the number of names. To follow a long iteration, see [inspect.WithProgress]. To list only

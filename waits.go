@@ -28,6 +28,14 @@ type (
 // and updates the report within a second of a change. The report of a killed process disappears after 20 s. Redisson
 // and clients with [WithoutReports] publish none.
 //
+// One report has room for about 100 waits and 150 holds, and calls for the same name from the same line count as one
+// entry. Redis keeps the waits of 100 clients and the holds of 300 clients. If there are more, waits that can be part
+// of a deadlock have priority.
+//
+// The reports are in the hash "holdfast:waits", to which the prefix or name mapper applies. The command holdfast finds
+// them with --prefix, but can't apply any other name mapper. Anybody who can read the key sees lock names, labels and
+// source file names.
+//
 // Errors:
 //
 //   - [ErrInvalid] if the key of the reports holds other data.
@@ -39,8 +47,11 @@ func (c *Client) Waits(ctx context.Context) (Waits, error) { return inspect.Read
 // log slow waits or detect deadlocks either. It can still read the reports of others.
 //
 // By default a client sends at most one command per second for its report, and none while all its waits and holds are
-// younger than a second. If Redis refuses that command, the client logs a warning and backs off. Locks never depend on
-// reports.
+// younger than a second. An uncontended lock keeps 99.9 % of its speed ("make bench BENCH=CostOfReports"). If Redis
+// refuses that command, the client logs a warning and backs off; docs/acl.md lists the permissions. Locks never depend
+// on reports.
+//
+// The option can't be combined with [WithDeadlockBreaking].
 func WithoutReports() Option {
 	return validOption(func(s *settings) { s.withoutReports = true })
 }

@@ -37,13 +37,19 @@ const policy = "default-src 'none'; style-src 'self'; script-src 'self'; connect
 // calls are waiting for, and a table of all names, each of which links to its own page. The page updates itself, and
 // never changes anything in Redis.
 //
-// The handler has no login. It shows lock names, labels, file names, the server's address and the prefixes of other
-// clients. Mount it behind your own authentication, at any path: its links change only the query.
+// The handler has no login. Mount it behind your own authentication, at any path: its links change only the query. It
+// shows lock names, labels, file names, the server's address without credentials, and the prefixes of other clients, so
+// don't show it to one tenant of a shared Redis.
+//
+// In the table of names, "Queued clients" counts clients, and "Waiting" counts the calls that are known to wait. A
+// plain word in the filter matches any part of a name, and a filter with *, ? or [ is a Redis glob pattern. The filter
+// applies to jobs too.
 //
 // While a browser shows the page, the handler reads the reports every two seconds and scans for locks. A scan stops
-// after 3 s or 20,000 names, and the page then says so. A second scan with the same limits then looks only for jobs.
-// All browsers share the result of a scan, which is reused for nine times as long as the scan took. The handler also
-// inspects up to 20 names for which the reports or the last scan suggest a problem.
+// after 3 s or 20,000 names. A second scan with the same limits then looks only for jobs, at 5,000 keys per round trip.
+// The page says if either scan stops early. All browsers share the result of a scan, which is reused for nine times as
+// long as the scan took. The handler also inspects up to 20 names for which the reports or the last scan suggest a
+// problem.
 //
 // If Redis is unavailable, the page says so with status 503, and keeps retrying.
 func Handler(client *holdfast.Client) http.Handler {

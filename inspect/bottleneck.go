@@ -36,6 +36,11 @@ type Bottleneck struct {
 // toward the primitive that the holder waits for, and so on. Each call counts once. A cycle is listed under one of its
 // primitives. The candidates of an election and the standbys of a scheduled job are left out.
 //
+// Contexts don't show which calls hold the permits of an expirable semaphore, so its holders are matched to waits by
+// process and age. holdfast waits and the web page mark that guess with "probably":
+//
+//	"partner-api" (limiter): 66 calls, 22 directly and 44 probably through "tenant:6", "tenant:1", "tenant:10" and 8 more
+//
 // A plain semaphore doesn't record its holders, so its waiters always count toward the semaphore itself.
 func (w Waits) Bottlenecks() []Bottleneck {
 	waits := slices.DeleteFunc(slices.Clone(w.Waits), func(s SlowWait) bool {

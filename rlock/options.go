@@ -68,7 +68,8 @@ func Lease(d time.Duration) Option { return hold.Lease(d) }
 func AtLeast(d time.Duration) Option { return hold.AtLeast(d) }
 
 // AtMost sets a maximum hold time, so that a holder that hangs can't keep the lock forever. Unlike with [Lease], the
-// lease is still renewed, so if the process dies, the lock is free within one lease, however long d is.
+// lease is still renewed, so if the process dies, the lock is free within one lease, however long d is. AtMost works
+// for every kind of lock, and for expirable permits.
 //
 // When d has passed since the grant, the hold and its re-entries end. Their contexts, and all contexts that derive from
 // them, are canceled with ErrHeldTooLong, which matches ErrLost. One safety margin later (1% of the client's lease or
