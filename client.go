@@ -25,12 +25,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/transport"
 	"github.com/holdfast-go/holdfast/internal/wait"
 	"github.com/holdfast-go/holdfast/pubsub"
-	"github.com/holdfast-go/holdfast/relection"
-	"github.com/holdfast-go/holdfast/rgroup"
-	"github.com/holdfast-go/holdfast/rlatch"
-	"github.com/holdfast-go/holdfast/rlimiter"
 	"github.com/holdfast-go/holdfast/rlock"
-	"github.com/holdfast-go/holdfast/rquota"
 	"github.com/holdfast-go/holdfast/rrwlock"
 	"github.com/holdfast-go/holdfast/rsemaphore"
 	"github.com/holdfast-go/holdfast/watchdog"
@@ -88,7 +83,7 @@ type Client struct {
 }
 
 // New returns a Client that uses rdb. It doesn't contact Redis. The caller still owns rdb, and must close it
-// after closing the Client.
+// after closing the Client. If a URL can describe your connection, prefer [Open], which sets the timeouts for you.
 //
 // rdb can be a *redis.Client, a failover client or a *redis.ClusterClient. A *redis.Ring is not supported: when a
 // shard fails, it moves keys to another shard, where a held lock appears to be free. A *redis.MultiDBClient is
@@ -244,71 +239,6 @@ func (c *Client) ID() string { return c.services.ClientID }
 // such as schedule. Its records reach your handler on a background goroutine.
 func (c *Client) Logger() *slog.Logger { return c.logger }
 
-// Lock returns the reentrant lock with the given name. It is compatible with Redisson's RLock.
-func (c *Client) Lock(name string, opts ...rlock.LockOption) *rlock.Lock {
-	return rlock.NewLock(c.services, name, opts...)
-}
-
-// FencedLock returns the fenced lock with the given name. Each of its holds has a fencing token. It is compatible
-// with Redisson's RFencedLock.
-func (c *Client) FencedLock(name string, opts ...rlock.LockOption) *rlock.FencedLock {
-	return rlock.NewFencedLock(c.services, name, opts...)
-}
-
-// SpinLock returns the spin lock with the given name. It is compatible with Redisson's getSpinLock.
-//
-// Its waiters poll with the backoff b instead of using pub/sub. A nil b means the zero
-// [rlock.ExponentialBackoff], which starts at 1 ms and doubles up to 128 ms.
-func (c *Client) SpinLock(name string, b rlock.Backoff, opts ...rlock.LockOption) *rlock.SpinLock {
-	return rlock.NewSpinLock(c.services, name, b, opts...)
-}
-
-// MultiLock returns a lock that acquires either all of the given locks or none. They can be of different kinds
-// and belong to different clients. There must be at least one, and none may be nil.
-func (c *Client) MultiLock(locks ...rlock.Locker) *rlock.MultiLock {
-	return rlock.NewMultiLock(c.Resume, locks...)
-}
-
-// Latch returns the countdown latch with the given name. It is compatible with Redisson's RCountDownLatch.
-func (c *Client) Latch(name string) *rlatch.Latch { return rlatch.NewLatch(c.services, name) }
-
-// Semaphore returns the semaphore with the given name. It is compatible with Redisson's RSemaphore.
-func (c *Client) Semaphore(name string) *rsemaphore.Semaphore {
-	return rsemaphore.NewSemaphore(c.services, name)
-}
-
-// RWLock returns the read-write lock with the given name. It is compatible with Redisson's RReadWriteLock.
-func (c *Client) RWLock(name string) *rrwlock.RWLock { return rrwlock.New(c.services, name) }
-
-// RateLimiter returns the rate limiter with the given name. It is compatible with Redisson's RRateLimiter.
-func (c *Client) RateLimiter(name string, opts ...rlimiter.LimiterOption) *rlimiter.Limiter {
-	return rlimiter.NewLimiter(c.services, name, opts...)
-}
-
-// Quota returns the quota with the given name and limits. A quota needs no setup, and its key expires when it is no
-// longer used. Use it for limits per customer, and for calls to external APIs.
-func (c *Client) Quota(name string, limits ...rquota.Limit) *rquota.Quota {
-	return rquota.New(c.services, name, limits...)
-}
-
-// FairLock returns the fair lock with the given name. Waiters acquire it in order of arrival, across all clients.
-// It is compatible with Redisson's RFairLock.
-func (c *Client) FairLock(name string, opts ...rlock.LockOption) *rlock.FairLock {
-	return rlock.NewFairLock(c.services, name, opts...)
-}
-
-// ExpirableSemaphore returns the semaphore with the given name whose permits have leases. It is compatible with
-// Redisson's RPermitExpirableSemaphore.
-func (c *Client) ExpirableSemaphore(name string) *rsemaphore.Expirable {
-	return rsemaphore.NewExpirable(c.services, name)
-}
-
-// Election returns the leader election with the given name. At most one of its candidates leads at a time.
-func (c *Client) Election(name string) *relection.Election { return relection.New(c.services, name) }
-
-// Group returns the group with the given name, which spreads shards over its members.
-func (c *Client) Group(name string) *rgroup.Group { return rgroup.New(c.services, name) }
-
 // Resume takes over a detached hold, given the handle that Hold.Detach returned in this process or another. A handle
 // can be resumed only once. Resume doesn't wait for the lock, but it retries for up to the command timeout if Redis
 // doesn't reply.
@@ -353,7 +283,8 @@ func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option
 }
 
 // Shutdown releases all holds and closes the client. Waiters get [ErrClosed]. Call it when the process stops, as
-// in a rolling deploy, after the work under its locks has finished.
+// in a rolling deploy, after the work under its locks has finished. Pass a fresh context, such as context.Background(),
+// because the context that stopped the process has already ended.
 //
 // Work that is still running is no longer protected. Its hold's context is canceled with the cause [ErrReleased], and
 // its Unlock returns [ErrNotHeld]. The functions of an election, a group, a [Job], [Ensure] and [Client.Idempotent] are
@@ -383,7 +314,8 @@ func (c *Client) Shutdown(ctx context.Context) error {
 
 // Close stops the client without releasing its holds. Renewal stops, so held locks expire with their leases.
 // Waiters get [ErrClosed], and the contexts of holds are canceled with that cause. If the client was created by
-// [Open], Close also closes its go-redis client. Further calls do nothing.
+// [Open], Close also closes its go-redis client. Further calls do nothing. Prefer [Client.Shutdown], which releases
+// the holds first.
 //
 // Close spends up to a second on the queues in Redis: it removes the client's waiters, and tries to pass the locks and
 // permits that it has just released to a live waiter. The permits of a plain semaphore leak if their acquisition or

@@ -11,7 +11,8 @@ import (
 
 // Ensure loads a value, or creates it if it is missing, with only one caller across all processes creating it at a
 // time. Use it for values such as a cache entry or a refreshed token. load returns the value and true if it exists.
-// create makes the value and stores it where load finds it.
+// create makes the value and stores it where load finds it. To have Redis store the result of a request, use
+// [Client.Idempotent] instead.
 //
 // Ensure calls load, and returns without contacting Redis if the value exists. Otherwise it acquires the lock with the
 // given name, calls load again, and then create. Meanwhile other callers block. When the lock is released, they all

@@ -26,6 +26,8 @@ import (
 // server needs its own client. Because there are several clients, Hold.Detach returns ErrInvalid. The
 // fencing token is 0.
 //
+//	err := rlock.Quorum(a.Lock("order:42"), b.Lock("order:42"), c.Lock("order:42")).Do(ctx, ship)
+//
 // Use a quorum if work must go on while a server is down, or if a failover must not lose a lock. One server with
 // replicas and holdfast.WithReplicas is the alternative. Against a paused holder that writes late, only a [FencedLock]
 // helps. If work that is done twice only wastes time, a plain [Lock] is enough.

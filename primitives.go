@@ -1,0 +1,135 @@
+package holdfast
+
+import (
+	"github.com/holdfast-go/holdfast/relection"
+	"github.com/holdfast-go/holdfast/rgroup"
+	"github.com/holdfast-go/holdfast/rlatch"
+	"github.com/holdfast-go/holdfast/rlimiter"
+	"github.com/holdfast-go/holdfast/rlock"
+	"github.com/holdfast-go/holdfast/rquota"
+	"github.com/holdfast-go/holdfast/rrwlock"
+	"github.com/holdfast-go/holdfast/rsemaphore"
+)
+
+// Lock returns the reentrant lock with the given name. It is compatible with Redisson's RLock.
+//
+//	err := client.Lock("order:42").Do(ctx, func(ctx context.Context) error {
+//		return ship(ctx, order) // ctx is canceled if the lock is lost
+//	}, holdfast.Wait(5*time.Second)) // ErrNotAcquired if it is still busy then
+//
+// This is the usual lock. Use [Client.FencedLock] if a write by a holder that has lost the lock would do harm, and
+// [Client.RWLock] if readers may run together. [rlock.Locker] has the methods of all locks.
+func (c *Client) Lock(name string, opts ...rlock.LockOption) *rlock.Lock {
+	return rlock.NewLock(c.services, name, opts...)
+}
+
+// FencedLock returns the fenced lock with the given name. Each of its holds has a fencing token. It is compatible
+// with Redisson's RFencedLock.
+//
+//	hold, err := client.FencedLock("account:42").Lock(ctx)
+//	if err != nil {
+//		return err
+//	}
+//	defer hold.Unlock(ctx)
+//	return save(hold.Context(), account, hold.Token()) // the storage rejects a smaller token than its last
+//
+// Use it instead of [Client.Lock] if a paused holder must not overwrite the data of the next holder. Module fence
+// checks tokens in SQL and Redis. With a name per order or customer, set [WithTokenTTL], or each name keeps a key
+// forever.
+func (c *Client) FencedLock(name string, opts ...rlock.LockOption) *rlock.FencedLock {
+	return rlock.NewFencedLock(c.services, name, opts...)
+}
+
+// SpinLock returns the spin lock with the given name. It is compatible with Redisson's getSpinLock.
+//
+// Its waiters poll with the backoff b instead of using pub/sub. A nil b means the zero
+// [rlock.ExponentialBackoff], which starts at 1 ms and doubles up to 128 ms.
+//
+// Use it only where Redis has no pub/sub. Its waiters can starve, so otherwise use [Client.Lock].
+func (c *Client) SpinLock(name string, b rlock.Backoff, opts ...rlock.LockOption) *rlock.SpinLock {
+	return rlock.NewSpinLock(c.services, name, b, opts...)
+}
+
+// MultiLock returns a lock that acquires either all of the given locks or none. They can be of different kinds
+// and belong to different clients. There must be at least one, and none may be nil.
+//
+// Use it instead of nested locks, which deadlock if two callers take them in opposite orders. For one name on a
+// majority of several servers, use [rlock.Quorum].
+func (c *Client) MultiLock(locks ...rlock.Locker) *rlock.MultiLock {
+	return rlock.NewMultiLock(c.Resume, locks...)
+}
+
+// Latch returns the countdown latch with the given name. It is compatible with Redisson's RCountDownLatch.
+func (c *Client) Latch(name string) *rlatch.Latch { return rlatch.NewLatch(c.services, name) }
+
+// Semaphore returns the semaphore with the given name. It is compatible with Redisson's RSemaphore.
+//
+// It is only a counter, so the permits of a killed process are lost. Use it if one caller releases what another has
+// acquired, or to share an RSemaphore with Java. To limit concurrent work, use [Client.ExpirableSemaphore].
+func (c *Client) Semaphore(name string) *rsemaphore.Semaphore {
+	return rsemaphore.NewSemaphore(c.services, name)
+}
+
+// RWLock returns the read-write lock with the given name. It is compatible with Redisson's RReadWriteLock.
+//
+//	catalogue := client.RWLock("catalogue")
+//	err := catalogue.Read().Do(ctx, search)  // together with other readers
+//	err = catalogue.Write().Do(ctx, rebuild) // alone
+//
+// A reader that asks for the write lock gets [ErrUpgrade], so take the write lock from the start if you may need to
+// write. If nearly all callers write, use [Client.Lock], which costs less.
+func (c *Client) RWLock(name string) *rrwlock.RWLock { return rrwlock.New(c.services, name) }
+
+// RateLimiter returns the rate limiter with the given name. It is compatible with Redisson's RRateLimiter.
+//
+// Use it for an exact sliding window, with at most n permits in any interval, or to share a limit with Java. Redis
+// stores its rate and each grant in the window. For other limits, and for a limit per customer, use [Client.Quota].
+func (c *Client) RateLimiter(name string, opts ...rlimiter.LimiterOption) *rlimiter.Limiter {
+	return rlimiter.NewLimiter(c.services, name, opts...)
+}
+
+// Quota returns the quota with the given name and limits. A quota needs no setup, and its key expires when it is no
+// longer used. Use it for limits per customer, and for calls to external APIs.
+//
+//	quota := client.Quota("key:"+id, rquota.Rate("second", 10, time.Second), rquota.Day("day", 100_000, time.UTC))
+//	d, err := quota.Allow(ctx) // Acquire would wait for room
+//	if err == nil && !d.Allowed {
+//		return fmt.Errorf("over the limit; retry in %v", d.RetryAfter)
+//	}
+//
+// Use [Client.RateLimiter] instead for an exact sliding window, or to share a limit with Java.
+func (c *Client) Quota(name string, limits ...rquota.Limit) *rquota.Quota {
+	return rquota.New(c.services, name, limits...)
+}
+
+// FairLock returns the fair lock with the given name. Waiters acquire it in order of arrival, across all clients.
+// It is compatible with Redisson's RFairLock.
+//
+// Use it only if the order of individual callers matters. [Client.Lock] already serves processes in turn, and is
+// faster.
+func (c *Client) FairLock(name string, opts ...rlock.LockOption) *rlock.FairLock {
+	return rlock.NewFairLock(c.services, name, opts...)
+}
+
+// ExpirableSemaphore returns the semaphore with the given name whose permits have leases. It is compatible with
+// Redisson's RPermitExpirableSemaphore.
+//
+//	jobs := client.ExpirableSemaphore("jobs:" + tenant).WithLimit(3)
+//	err := jobs.Do(ctx, export) // blocks until fewer than 3 run, in all processes together
+//
+// Use it to limit concurrent work, because the permits of a killed process become free again. Use [Client.Semaphore]
+// only for a counter whose permits have no holder, or to share an RSemaphore with Java.
+func (c *Client) ExpirableSemaphore(name string) *rsemaphore.Expirable {
+	return rsemaphore.NewExpirable(c.services, name)
+}
+
+// Election returns the leader election with the given name. At most one of its candidates leads at a time.
+//
+// Use it for continuous work that one process should do. For work with many parts use [Client.Group], and for work at
+// scheduled times use schedule.Run.
+func (c *Client) Election(name string) *relection.Election { return relection.New(c.services, name) }
+
+// Group returns the group with the given name, which spreads shards over its members.
+//
+// Use it for continuous work with many parts. If one process should do all the work, use [Client.Election].
+func (c *Client) Group(name string) *rgroup.Group { return rgroup.New(c.services, name) }
