@@ -29,6 +29,6 @@ func longDelayWarning(d dial.Delay) checkup.Check {
 		Name:   checkup.Connection,
 		Status: checkup.Warning,
 		Detail: fmt.Sprintf("%s is %v", d.Parameter, d.Value),
-		Advice: fmt.Sprintf("a number without a unit in a URL means seconds, so write %s=%.0fms if you meant milliseconds", d.Parameter, d.Value.Seconds()),
+		Advice: fmt.Sprintf("if that comes from a URL and was meant in milliseconds, write %s=%.0fms: a number without a unit means seconds", d.Parameter, d.Value.Seconds()),
 	}
 }

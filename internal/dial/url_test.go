@@ -87,7 +87,7 @@ var refused = map[string]string{
 	"redis://db?password=a&secret":                         "without a value",
 	"redis://db?password=a&secret=b":                       "unknown parameter after a password",
 	"redis://:secret@db?read_timeout=5sec":                 "invalid read_timeout: write a duration such as 5s",
-	"redis://db?ssl=true":                                  "ssl (remove it: the scheme turns on TLS, as in rediss://",
+	"redis://db?ssl=true":                                  "ssl (for TLS, use the scheme rediss://",
 	"redis+cluster://db?useTLS=1":                          "rediss+cluster://",
 	"rediss://db?ssl_ca_certs=ca.pem":                      "tls_ca_file",
 	"redis://db?password=secret&ssl=true":                  "rediss://",
