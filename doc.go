@@ -34,7 +34,7 @@
 //
 // # Errors
 //
-// All packages return the errors of this package, such as [ErrNotAcquired], [ErrLost] and [ErrUnavailable]. Test for
+// All primitives return the errors of this package, such as [ErrNotAcquired], [ErrLost] and [ErrUnavailable]. Test for
 // them with errors.Is. One error can match several, so test in the order of the [table of errors].
 //
 // # How long a context is used

@@ -62,8 +62,9 @@ var ErrUncertain = errs.ErrUncertain
 // and only the release failed. Don't repeat the work. At worst, the lock stays busy until its lease expires.
 //
 // A client with [WithoutReleaseErrors] returns nil instead. Without that option, turn the error into nil directly after
-// each Do. It also matches its cause, such as [ErrUnavailable] or the context's error. And if the function of an outer
-// Do returns it, that function has failed, so the error of the outer Do doesn't match ErrReleaseFailed.
+// each Do, for two reasons. The error also matches its cause, such as [ErrUnavailable] or the context's error. And if
+// the function of an outer Do returns it, that function has failed, so the error of the outer Do doesn't match
+// ErrReleaseFailed.
 var ErrReleaseFailed = errs.ErrReleaseFailed
 
 // ErrDenied means that the call was rejected, and that a retry won't help until the cause is gone. The error wraps the
@@ -101,8 +102,8 @@ var ErrNotReplicated = errs.ErrNotReplicated
 // that can never fit into its quota, and a rate limiter whose rate Redis has lost.
 var ErrInvalid = errs.ErrInvalid
 
-// ErrNoOwner means that a lock's Unlock or IsHeld got a context that has neither a hold nor an owner. Use Hold.Unlock,
-// or pass the same [WithOwner] context to all calls.
+// ErrNoOwner means that a lock's Unlock, IsHeld or HoldCount got a context that has neither a hold nor an owner. Use
+// Hold.Unlock, or pass the same [WithOwner] context to all calls.
 var ErrNoOwner = errs.ErrNoOwner
 
 // ErrReentry means that the owner already holds a lock that isn't reentrant. If the call comes from another goroutine

@@ -32,7 +32,7 @@ import (
 // time for a retry. context_timeout_enabled is always on.
 //
 // Give each duration a unit, as in read_timeout=1500ms. As in go-redis, a number without a unit means seconds. If a
-// timeout or backoff is such a number of 100 or more, the log and [Client.Diagnose] warn of it.
+// timeout or backoff has no unit and is 100 or more, the log and [Client.Diagnose] warn of it.
 //
 // Unless the URL sets dial_timeout, or a max_active_conns below 10, a TLS handshake may take 15 s, and a later command
 // gets its connection. On a cluster, a dial then has at least 3 s. If the handshake outlasts its dial, its

@@ -150,8 +150,8 @@ func WithFairTimeout(d time.Duration) Option {
 // Set ReadTimeout to at most d/2 to leave time for a retry. [Open] does that for you. The default of go-redis is 5 s.
 //
 // Under a CPU limit, calls can fail with [ErrUnavailable] although Redis is idle, because each step of a command waits
-// for its goroutine to run. Raise the CPU limit or d. Renewals have a longer timeout, half of the remaining lease, so a
-// hold with the default lease survives when every step takes 0.7 s.
+// for its goroutine to run. Raise the CPU limit or d. Renewals have a longer timeout, half of the remaining lease. In a
+// simulation, a hold with the default lease survives when every step takes 0.7 s. A shorter lease tolerates less delay.
 func WithCommandTimeout(d time.Duration) Option {
 	if d < time.Millisecond || d > time.Minute {
 		return invalidOption("WithCommandTimeout(%v): the timeout must be between 1ms and 1m", d)

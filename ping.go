@@ -26,7 +26,7 @@ type checker interface {
 // The error text says what is wrong and how to fix it. These errors mean that locks won't work:
 //
 //   - [ErrUnavailable] if a primary doesn't reply, is a replica or is loading its data, or if a slot has no primary.
-//     That can pass by itself, so don't exit because of it.
+//     These conditions are often temporary, so don't exit because of them.
 //   - [ErrDenied] for a wrong password, an untrusted TLS certificate, a missing ACL permission, full memory, or a
 //     single-server client on a cluster.
 //   - [ErrNotReplicated] if too few replicas acknowledge a write.
@@ -72,10 +72,11 @@ func (c *Client) Ping(ctx context.Context) error {
 //   - replicas fails if too few replicas acknowledge a write ([WithReplicas], min-replicas-to-write). It warns if there
 //     are replicas but locks don't wait for them, and of a timeout of WithReplicas that may lack its unit.
 //   - pubsub warns if a test message doesn't arrive, or if PUBLISH counts no subscribers, as through some proxies.
-//   - round-trip warns if two of nine replies take over a thirtieth of the command timeout, which is 100 ms by default.
+//   - round-trip warns if two of nine replies take over a thirtieth of the command timeout: 100 ms with the default of
+//     3 s.
 //
-// A check is skipped if it needs INFO and the server doesn't provide it. Grant INFO, or the eviction policy isn't
-// checked.
+// A check is skipped if another failure prevents it, or if it needs INFO and the server doesn't provide it. Grant INFO,
+// or the eviction policy isn't checked.
 //
 // A failed check is not an error of Diagnose. Its errors are [ErrClosed], the context's error, and [ErrInvalid] if
 // the client's prefix or name mapper yields invalid keys.

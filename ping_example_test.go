@@ -13,7 +13,7 @@ import (
 // A readiness probe fails only if locks won't work.
 func ExampleClient_Ping() {
 	client := exampleClient()
-	defer client.Close()
+	defer client.Shutdown(context.Background())
 
 	ready := func(w http.ResponseWriter, r *http.Request) {
 		err := client.Ping(r.Context())

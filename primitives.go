@@ -34,8 +34,8 @@ func (c *Client) Lock(name string, opts ...rlock.LockOption) *rlock.Lock {
 //	return save(hold.Context(), account, hold.Token()) // the storage rejects a smaller token than its last
 //
 // Use it instead of [Client.Lock] if a paused holder must not overwrite the data of the next holder. Module fence
-// checks tokens in SQL and Redis. With a name per order or customer, set [WithTokenTTL], or each name keeps a key
-// forever.
+// checks tokens in SQL and Redis. Each name keeps a key forever. With a name per order or customer, see [WithTokenTTL],
+// unless Redisson shares the names.
 func (c *Client) FencedLock(name string, opts ...rlock.LockOption) *rlock.FencedLock {
 	return rlock.NewFencedLock(c.services, name, opts...)
 }
@@ -76,8 +76,8 @@ func (c *Client) Semaphore(name string) *rsemaphore.Semaphore {
 //	err := catalogue.Read().Do(ctx, search)  // together with other readers
 //	err = catalogue.Write().Do(ctx, rebuild) // alone
 //
-// A reader that asks for the write lock gets [ErrUpgrade], so take the write lock from the start if you may need to
-// write. If nearly all callers write, use [Client.Lock], which costs less.
+// A reader can't upgrade: with the read hold's context, the write lock returns [ErrUpgrade]. So take the write lock
+// from the start if you may need to write. If nearly all callers write, use [Client.Lock], which costs less.
 func (c *Client) RWLock(name string) *rrwlock.RWLock { return rrwlock.New(c.services, name) }
 
 // RateLimiter returns the rate limiter with the given name. It is compatible with Redisson's RRateLimiter.
@@ -93,7 +93,10 @@ func (c *Client) RateLimiter(name string, opts ...rlimiter.LimiterOption) *rlimi
 //
 //	quota := client.Quota("key:"+id, rquota.Rate("second", 10, time.Second), rquota.Day("day", 100_000, time.UTC))
 //	d, err := quota.Allow(ctx) // Acquire would wait for room
-//	if err == nil && !d.Allowed {
+//	if err != nil {
+//		return err
+//	}
+//	if !d.Allowed {
 //		return fmt.Errorf("over the limit; retry in %v", d.RetryAfter)
 //	}
 //
@@ -115,7 +118,7 @@ func (c *Client) FairLock(name string, opts ...rlock.LockOption) *rlock.FairLock
 // Redisson's RPermitExpirableSemaphore.
 //
 //	jobs := client.ExpirableSemaphore("jobs:" + tenant).WithLimit(3)
-//	err := jobs.Do(ctx, export) // blocks until fewer than 3 run, in all processes together
+//	err := jobs.Do(ctx, export) // at most 3 run at once, across all processes
 //
 // Use it to limit concurrent work, because the permits of a killed process become free again. Use [Client.Semaphore]
 // only for a counter whose permits have no holder, or to share an RSemaphore with Java.

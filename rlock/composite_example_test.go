@@ -30,16 +30,22 @@ func ExampleMultiLock() {
 	// <nil>
 }
 
+// startServer starts an independent Redis server.
+func startServer() (url string, stop func()) {
+	server, stop, err := redistest.StartMain()
+	if err != nil {
+		panic(err)
+	}
+	return server.URL(), stop
+}
+
+// The long command timeout only keeps this example from failing on a slow machine.
 func ExampleQuorumLock() {
 	var members []rlock.Locker
 	for range 3 {
-		server, stop, err := redistest.StartMain() // one of three independent servers
-		if err != nil {
-			fmt.Println(err)
-			return
-		}
+		url, stop := startServer()
 		defer stop()
-		client, err := holdfast.Open(server.URL(), holdfast.WithoutReleaseErrors(), holdfast.WithCommandTimeout(time.Minute))
+		client, err := holdfast.Open(url, holdfast.WithoutReleaseErrors(), holdfast.WithCommandTimeout(time.Minute))
 		if err != nil {
 			fmt.Println(err)
 			return

@@ -61,8 +61,9 @@
 //
 // # Order of waiters
 //
-// A [FairLock] serves all callers in the order in which they reach Redis. The other locks follow these rules, which may
-// change between releases and don't affect safety:
+// A [FairLock] serves all callers in the order in which they reach Redis, except a caller whose deadline is near. A
+// [MultiLock] or [QuorumLock] uses the queue of one member. The other locks follow these rules, which may change
+// between releases and don't affect safety:
 //
 //   - Clients take turns, however many callers each client has. Each client serves its own callers in order. If the ACL
 //     denies access to the queue, clients race for each release.

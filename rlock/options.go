@@ -52,10 +52,10 @@ func Lease(d time.Duration) Option { return hold.Lease(d) }
 // A d of zero means no minimum hold time. For any other d below a millisecond, the call returns
 // ErrInvalid.
 //
-// Without AtLeast, a short job can release its lock before a late process tries it, and then runs twice. Set d above
-// the clock skew, plus any delay in starting the job, plus the command timeout (3 s by default), for which an attempt
-// without a reply is retried. Keep d below the interval between runs, or the next run is skipped. A hold that lasts
-// longer than d keeps the lock until it is released.
+// Without AtLeast, a short job can release its lock before a late process tries it. The job then runs twice. For a
+// scheduled job, set d above the clock skew, plus any delay in starting the job, plus the command timeout (3 s by
+// default), for which an attempt without a reply is retried. Keep d below the interval between runs, or the next run is
+// skipped. A hold that lasts longer than d keeps the lock until it is released.
 //
 // If d is below the command timeout, a call that doesn't wait retries early, so that one lost reply
 // does no harm. The retry comes after 50 ms if Redis has been replying quickly. On a slow link, it may

@@ -26,21 +26,31 @@ import (
 // server needs its own client. Because there are several clients, Hold.Detach returns ErrInvalid. The
 // fencing token is 0.
 //
-//	err := rlock.Quorum(a.Lock("order:42"), b.Lock("order:42"), c.Lock("order:42")).Do(ctx, ship)
+//	var members []rlock.Locker
+//	for _, url := range []string{"redis://a:6379", "redis://b:6379", "redis://c:6379"} {
+//		client, err := holdfast.Open(url, holdfast.WithoutReleaseErrors())
+//		if err != nil {
+//			return err
+//		}
+//		defer client.Shutdown(context.Background())
+//		members = append(members, client.Lock("order:42"))
+//	}
+//	return rlock.Quorum(members...).Do(ctx, ship)
 //
-// Use a quorum if work must go on while a server is down, or if a failover must not lose a lock. One server with
-// replicas and holdfast.WithReplicas is the alternative. Against a paused holder that writes late, only a [FencedLock]
-// helps. If work that is done twice only wastes time, a plain [Lock] is enough.
+// Use a quorum if work must go on while a server is down, or if a failover must not lose a lock. A primary with a
+// replica and failover also keeps working, but can lose a lock. holdfast.WithReplicas prevents that loss, but
+// acquisitions then fail while a required replica is down. Against a paused holder that writes late, only a
+// [FencedLock] helps. If work that is done twice only wastes time, a plain [Lock] is enough.
 //
 // # Requirements
 //
-//   - The servers are independent: no replication between them, and no shared machine or disk. Quorum can't detect two
-//     addresses for one server.
-//   - A server that has lost data stays offline for a whole lease, as after a restart without persistence or with
-//     appendfsync everysec. Otherwise it can be part of two majorities at once.
-//   - No server's clock jumps, because each server measures the lease itself.
-//   - Few callers use TryLock without [Wait] on the same name. Such calls don't queue, cost one command per server, and
-//     can split the vote.
+//   - The servers must be independent: no replication between them, and no shared machine or disk. Quorum can't detect
+//     two addresses for one server.
+//   - A server must stay offline for a whole lease if it has lost data, as it can in a restart without persistence or
+//     with appendfsync everysec. Otherwise it can be part of two majorities at once.
+//   - A server's clock must not jump, because each server measures the lease itself.
+//   - Few callers should use TryLock without [Wait] on the same name. Such calls don't queue, cost one command per
+//     server, and can split the vote.
 //
 // # Acquiring
 //

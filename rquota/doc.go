@@ -22,8 +22,9 @@
 // # Waiting
 //
 // [Quota.Acquire] charges a call only when the call may proceed, so a caller that gives up costs nothing. The callers
-// of one client are served in order, and clients take turns, so a call with a large cost doesn't starve. [Quota.Allow]
-// doesn't overtake waiters: it refuses calls until the limits have room for the first waiter.
+// of one client are served in order, and clients take turns, so a call with a large cost doesn't starve. One command
+// serves many waiters of a client. [Quota.Allow] doesn't overtake waiters: it refuses calls until the limits have room
+// for the first waiter.
 //
 // Each set of limits has its own queue. So after a customer's limits are raised, new calls don't wait behind calls with
 // the old limits, and the calls that are already waiting keep the old limits. Waiters notice a refund or a reset at

@@ -2,8 +2,8 @@
 //
 // Use [Run] if you can. It takes a function and a cron expression, and makes up for runs that fail, are interrupted or
 // are missed. If you keep another scheduler, lock its jobs: use [NewLocker] for gocron, [JobWrapper] for robfig/cron,
-// and [Once] for any other scheduler or for a job that must stop if its lock is lost. docs/guide/jobs.md compares all
-// the ways to run a job.
+// and [Once] for any other scheduler, for a job that Java still runs, or for a job that must stop if its lock is lost.
+// docs/guide/jobs.md compares all the ways to run a job.
 //
 // The rest of this comment is about the alternatives to Run. They only keep a job from running twice.
 //

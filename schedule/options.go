@@ -17,9 +17,8 @@ const defaultAtLeast = 9 * time.Second
 // makes each run fail with holdfast.ErrInvalid. A job that takes longer than d holds the lock until it finishes,
 // and the runs that are due meanwhile are skipped.
 //
-// Set d above the clock skew between your processes plus any delay in starting the job, and below the interval between
-// runs. If possible, add the command timeout (3 s by default), because an attempt to acquire the lock can take that
-// long.
+// Choose d as rlock.AtLeast describes: above the time by which a process can be late, and below the interval between
+// runs.
 //
 //   - If d is too short, a process whose clock is behind, or whose scheduler has queued the job, runs it a
 //     second time.
