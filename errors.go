@@ -94,7 +94,8 @@ var ErrDenied = errs.ErrDenied
 // require fewer replicas instead, a failover can lose a lock.
 //
 // An acquisition is undone, except that the Allow of a quota or a rate limiter stays charged. The limiter's error also
-// matches [ErrUncertain], because a failover could lose the charge. After Extend, the hold keeps its old lease.
+// matches [ErrUncertain], because a failover could lose the charge. After Extend, the hold keeps its old lease, and the
+// error matches ErrUncertain too.
 var ErrNotReplicated = errs.ErrNotReplicated
 
 // ErrInvalid means that an argument, a call or the stored state is invalid. The error text says how to fix it. Common

@@ -91,8 +91,8 @@ type Job struct {
 //
 //   - The due times of both schedules are run. A due time can be missed if it falls during a run of the other schedule,
 //     or within a minute after that run.
-//   - If a run of the old schedule is still running or failing when the last old process stops, a warning is logged,
-//     but the run isn't retried.
+//   - If a run of the old schedule is still running or failing when the last old process stops, the run isn't retried.
+//     A new process logs a warning, or an error when its next due time replaces the failing run.
 //   - The new schedule doesn't make up for due times before the deploy, unless the old schedule had fallen behind.
 //
 // # Running a job by hand

@@ -80,13 +80,15 @@
 //
 // When callers queue for one name, each caller takes its hold time plus about this many round trips:
 //
-//	Lock, SpinLock        none, if the lock passes between the callers of one client
-//	FencedLock            one
-//	FairLock, write lock  two
-//	MultiLock             two for two members, about four for three members
+//	Lock, SpinLock        less than one between the callers of one client, up to two between clients
+//	FencedLock            one or two
+//	FairLock              two
+//	write lock            two, or about three if several clients each have several callers
+//	MultiLock             two or three for two members, about four for three members
 //	QuorumLock            two, or three while other processes wait
 //
-// For example, with holds of 8 ms and a round trip of 1 ms, a fair lock serves about 100 callers per second.
+// These figures are estimates, not guarantees. For example, with holds of 8 ms and a round trip of 1 ms, a fair lock
+// serves about 100 callers per second.
 //
 // A lock that is released in Redis after every hold takes two round trips. That is the case with [Lease], [AtLeast], an
 // Extend beyond the client's lease, or an explicit owner. With holdfast.WithReplicas or holdfast.WithStringLocks, it is

@@ -174,7 +174,7 @@ func checkNames(settings []setting, table map[string]parameter) error {
 			return invalid("has a parameter with an invalid name: %s", advice)
 		case strings.Contains(strings.ToLower(s.name), "ssl"), strings.Contains(strings.ToLower(s.name), "tls"):
 			return invalid("has an unknown parameter: %s (for TLS, use the scheme rediss://, rediss+sentinel:// or "+
-				"rediss+cluster:// instead; the TLS parameters are tls_ca_file, tls_cert_file, tls_key_file and tls_server_name)", s.name)
+				"rediss+cluster:// instead; the TLS parameters include tls_ca_file, tls_cert_file, tls_key_file and tls_server_name)", s.name)
 		default:
 			unknown = append(unknown, s.name)
 		}
