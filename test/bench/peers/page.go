@@ -6,6 +6,8 @@ import (
 	_ "embed"
 	"fmt"
 	"math"
+	"os"
+	"regexp"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -44,7 +46,18 @@ func render(text string, data any) ([]byte, error) {
 
 // Machine describes where and when the figures were measured.
 func (p page) Machine() string {
-	return fmt.Sprintf("%d processors, %s/%s, %s, %s", runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version(), time.Now().UTC().Format(time.DateOnly))
+	return fmt.Sprintf("%d processors (%s), %s/%s, %s, %s",
+		runtime.NumCPU(), processorModel(), runtime.GOOS, runtime.GOARCH, runtime.Version(), time.Now().UTC().Format(time.DateOnly))
+}
+
+// processorModel returns the name that Linux reports for the processor.
+func processorModel() string {
+	info, err := os.ReadFile("/proc/cpuinfo")
+	match := regexp.MustCompile(`model name\s*: (.+)`).FindSubmatch(info)
+	if err != nil || match == nil {
+		return "unknown model"
+	}
+	return string(match[1])
 }
 
 // Version returns the version of a module linked into this program.
