@@ -3,8 +3,8 @@ module github.com/holdfast-go/holdfast/holdfastotel
 go 1.26.0
 
 require (
-	github.com/holdfast-go/holdfast v0.0.0-20261230233152-a9d4eb8b46ff
-	github.com/holdfast-go/holdfast/holdfasttest v0.0.0-20261230233152-a9d4eb8b46ff
+	github.com/holdfast-go/holdfast v0.0.0-20261231025041-a96ad2168c6d
+	github.com/holdfast-go/holdfast/holdfasttest v0.0.0-20261231025041-a96ad2168c6d
 	github.com/stretchr/testify v1.12.1
 	go.opentelemetry.io/otel v1.44.0
 	go.opentelemetry.io/otel/metric v1.44.0
