@@ -85,7 +85,7 @@ func missingDashError(parser *kong.Kong, args []string) error {
 		typed, _, _ := strings.Cut(arg, "=")
 		for _, flag := range ctx.Flags() {
 			if typed == "-"+flag.Name {
-				return fmt.Errorf("unknown flag %s, did you mean %q?", typed, "-"+typed) //nolint:staticcheck // worded like kong's suggestions
+				return fmt.Errorf("unknown flag %s, did you mean %q?", typed, "-"+typed)
 			}
 		}
 		break
