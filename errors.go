@@ -95,7 +95,7 @@ var ErrDenied = errs.ErrDenied
 //
 // An acquisition is undone, except that the Allow of a quota or a rate limiter stays charged. The limiter's error also
 // matches [ErrUncertain], because a failover could lose the charge. After Extend, the hold keeps its old lease, and the
-// error matches ErrUncertain too.
+// error can match ErrUncertain too.
 var ErrNotReplicated = errs.ErrNotReplicated
 
 // ErrInvalid means that an argument, a call or the stored state is invalid. The error text says how to fix it. Common

@@ -87,8 +87,8 @@
 //	MultiLock             two or three for two members, about four for three members
 //	QuorumLock            two, or three while other processes wait
 //
-// These figures are estimates, not guarantees. For example, with holds of 8 ms and a round trip of 1 ms, a fair lock
-// serves about 100 callers per second.
+// For example, with holds of 8 ms and a round trip of 1 ms, a fair lock serves about 100 callers per second. These
+// figures are estimates, not guarantees.
 //
 // A lock that is released in Redis after every hold takes two round trips. That is the case with [Lease], [AtLeast], an
 // Extend beyond the client's lease, or an explicit owner. With holdfast.WithReplicas or holdfast.WithStringLocks, it is

@@ -45,11 +45,11 @@
 //  3. The queue builds an ask for the waiters of A. The request's [Acquirer] builds the operation, and later decodes
 //     its reply. Package numbered sends the ask so that it runs at most once.
 //  4. Redis refuses the ask, and adds A's ticket to the queue of clients.
-//  5. A subscribes to the shared channel if its ticket is first, and otherwise to its own channel. A then asks again,
+//  5. A subscribes to the shared channel if its ticket is first, and otherwise to its own channel. A then retries,
 //     because it may have missed an offer in between.
 //  6. B releases the permit. The release calls [Loop.Releasing], so that permits_settle.lua offers the permit in the
 //     same command to the first ticket that it fits.
-//  7. A receives the message and asks again, and permits_acquire.lua grants the permit. A's ticket is removed, or goes
+//  7. A receives the message and retries, and permits_acquire.lua grants the permit. A's ticket is removed, or goes
 //     to the back if A has more waiters.
 //
 // If A is frozen, B offers the permit to the next ticket when the offer to A lapses.
