@@ -142,8 +142,7 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	set.longDelays = dial.LongDelaysOf(rdb)
-	c := newClient(rdb, nil, checkup.Sentinels{}, set)
+	c := newClient(rdb, nil, checkup.Sentinels{}, dial.LongDelaysOf(rdb), set)
 	c.server = dial.DescribeClient(rdb)
 	if transport.IsMultiDB(rdb) {
 		c.services.Log.Error("holdfast: " + transport.MultiDBProblem + "; " + transport.MultiDBAdvice)
@@ -151,7 +150,7 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 	return c, nil
 }
 
-func newClient(rdb redis.UniversalClient, owned io.Closer, sentinels checkup.Sentinels, set settings) *Client {
+func newClient(rdb redis.UniversalClient, owned io.Closer, sentinels checkup.Sentinels, longDelays []dial.Delay, set settings) *Client {
 	s := set.svc
 	s.QueueLogs()
 	set.combineObservers()
@@ -219,7 +218,7 @@ func newClient(rdb redis.UniversalClient, owned io.Closer, sentinels checkup.Sen
 	}
 	s.Watchdog = watchdog.New(cfg)
 	s.Reports = set.newReporter()
-	warnings := set.unitWarnings()
+	warnings := set.unitWarnings(longDelays)
 	for _, w := range warnings {
 		s.Log.Warn("holdfast: a duration may lack its unit", "detail", w.Detail, "advice", w.Advice)
 	}

@@ -78,8 +78,7 @@ func Open(url string, opts ...Option) (*Client, error) {
 	if err := set.checkReplicas(readTimeoutOf(rdb)); err != nil {
 		return nil, errors.Join(err, rdb.Close())
 	}
-	set.longDelays = u.LongDelays
-	c := newClient(rdb, rdb, checkup.Sentinels{Master: u.Options.MasterName, Options: func() []redis.Options { return sentinels }}, set)
+	c := newClient(rdb, rdb, checkup.Sentinels{Master: u.Options.MasterName, Options: func() []redis.Options { return sentinels }}, u.LongDelays, set)
 	c.server = dial.DescribeURL(u)
 	return c, nil
 }

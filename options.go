@@ -13,7 +13,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/core"
-	"github.com/holdfast-go/holdfast/internal/dial"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -49,7 +48,6 @@ type settings struct {
 	label     string
 
 	givenReplicaTimeout time.Duration // before rounding
-	longDelays          []dial.Delay  // of the go-redis client
 
 	hasLogger      bool
 	withoutReports bool

@@ -9,8 +9,8 @@ import (
 )
 
 // unitWarnings returns a warning for each duration that is valid, but was probably written without its unit.
-func (s *settings) unitWarnings() (warnings []checkup.Check) {
-	for _, d := range s.longDelays {
+func (s *settings) unitWarnings(longDelays []dial.Delay) (warnings []checkup.Check) {
+	for _, d := range longDelays {
 		warnings = append(warnings, longDelayWarning(d))
 	}
 	if d := s.givenReplicaTimeout; 0 < d && d < time.Millisecond {
