@@ -96,6 +96,9 @@ func TestTimeoutOfADialClosesNoConnection(t *testing.T) {
 }
 
 // The dial outlasts the first attempt, after which the client pauses for a random time.
+//
+// The lock's command must be the only one. A report would leave at the same instant, and the scheduler would decide whether
+// both count on the one idle connection (see conns.arrive), so that one of them dials again.
 func TestConnectionOfASlowHandshakeIsUsedAtOnce(t *testing.T) {
 	const handshake, lookInterval = 2 * time.Second, 100 * time.Millisecond
 	play(t, func(s scene) {
@@ -104,7 +107,7 @@ func TestConnectionOfASlowHandshakeIsUsedAtOnce(t *testing.T) {
 			rdb, dialTime := s.slowDials(bubble.WithTLS)
 			dialTime.Store(int64(handshake))
 			start := time.Now()
-			require.NoError(s, lockAndUnlock(s.Ctx, s.Client(rdb), fmt.Sprint(i)))
+			require.NoError(s, lockAndUnlock(s.Ctx, s.Client(rdb, holdfast.WithoutReports()), fmt.Sprint(i)))
 			require.Less(s, time.Since(start), handshake+lookInterval+bubble.Moment)
 		}
 	})
