@@ -23,6 +23,7 @@ releases=(
   c9a80e6e54d6048a6a0b7b926c97395b3f482bde
   d2e41a756e50a0c19b23da85b377ffba598ca250
   ccab88759300e03c5c1cd6ecd64fbb984097d48a
+  8b24ce36dbcb526c26d7aeb16351112aabe920e0
 )
 case $* in
   '') ;;
