@@ -211,8 +211,11 @@ func newClient(rdb redis.UniversalClient, owned io.Closer, sentinels checkup.Sen
 			return nil
 		},
 		Tasks: s.Tasks,
-		Log:   s.Log,
 	}
+	checks := cfg
+	checks.Renew = s.RunChecks
+	s.Checks = watchdog.New(checks)
+	cfg.Log = s.Log
 	if s.Observe != nil {
 		cfg.Observe = s.EmitRenewal
 	}

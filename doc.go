@@ -30,7 +30,7 @@
 // caller waits.
 //
 // If the lease can't be renewed, the context is canceled before anyone else can acquire the lock. If Redis
-// itself loses the lock, for example in a failover, the context is canceled at the next renewal.
+// itself loses the lock, for example in a failover, the context is canceled within a third of [WithLease].
 //
 // # Errors
 //

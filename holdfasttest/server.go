@@ -189,9 +189,9 @@ func (s *Server) Redis() *redis.Client { return s.rdb }
 // semaphores and latches retry immediately. The waiters for a spin lock, a rate limiter or a quota notice only at their
 // next poll. FastForward does nothing if d is not positive.
 //
-// Holders are not notified, just as when a real server's clock jumps. A renewed hold notices at its next
-// renewal, within a third of [holdfast.WithLease]. A hold with a fixed lease notices when that lease expires
-// in real time. To see a lease expire on both sides, run the test in a testing/synctest bubble and sleep.
+// Holders are not notified, just as when a real server's clock jumps. A hold notices within a third of
+// [holdfast.WithLease]. A permit with a fixed lease notices when that lease expires in real time.
+// To see a lease expire on both sides, run the test in a testing/synctest bubble and sleep.
 func (s *Server) FastForward(d time.Duration) {
 	if d <= 0 {
 		return

@@ -53,7 +53,7 @@
 // # Losing a hold
 //
 // [Hold.Context] is canceled before the lock's key can expire in Redis. If Redis loses the key
-// earlier, the context is canceled at the next renewal. Use that context for all work under the
+// earlier, the context is canceled within a third of the client's lease. Use that context for all work under the
 // lock, and stop when it is done.
 //
 // The context's Err method reads the clock, so it is accurate even if the process was suspended

@@ -60,7 +60,7 @@ type Locker interface {
 
 	// ForceUnlock releases the lock regardless of who holds it. It reports whether the lock was
 	// held or reserved (see AtLeast). A holder in this client loses its hold immediately. Holders
-	// in other clients notice the loss at their next renewal.
+	// in other clients notice the loss within a third of their client's lease.
 	//
 	// Errors:
 	//   - ErrInvalid if the key holds another kind of value. The key is left unchanged.

@@ -35,6 +35,9 @@ func Wait(d time.Duration) Option { return hold.Wait(d) }
 // keeps renewing. The hold expires after d even if its holder is still working. Without this option, the hold has the
 // client's lease (30 s by default), which is renewed until Unlock.
 //
+// If Redis loses the lock, the hold's context is still canceled within a third of the client's lease. The client checks
+// that once the context is requested, or once the hold has blocked or refused another call of this client.
+//
 // Unlike in Redisson, a re-entry with Lease doesn't restart the lease of the outer hold. Use [Hold.Extend] for that.
 //
 // The lease is rounded up to a whole millisecond. If d is less than a millisecond, the call returns

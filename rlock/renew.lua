@@ -1,7 +1,7 @@
 -- renew.lua: renew the leases of held locks.
 --
 -- KEYS[i]    lock    hash: holder ID -> number of holds
--- ARGV[1]    lease   integer > 0, milliseconds
+-- ARGV[1]    lease   milliseconds; 0 only checks, and writes nothing
 -- ARGV[i+1]  holder  the holder ID that should hold KEYS[i]
 --
 -- Returns  for each lock  1  held, for at least lease ms from now
@@ -23,11 +23,12 @@ end
 for i, lock in ipairs(KEYS) do
   local ttl = held[i]
   -- Write even if the key lasts long enough: replicas may lack that expiry, and WAIT covers only its connection's writes.
-  if ttl == -1 then
+  local renews = ttl and lease > 0
+  if renews and ttl == -1 then
     redis.call('HDEL', lock, 'holdfast:none') -- first, so that HSET succeeds at maxmemory
     redis.call('HSET', lock, 'holdfast:none', 0)
     redis.call('HDEL', lock, 'holdfast:none')
-  elseif ttl then
+  elseif renews then
     redis.call('PEXPIRE', lock, ttl > lease and string.format('%.0f', ttl) or ARGV[1])
   else
     local probe = redis.pcall('HDEL', lock, 'holdfast:none') -- see require_primary in lib_holder.lua

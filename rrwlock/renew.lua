@@ -1,7 +1,7 @@
 -- renew.lua: give holds a fresh lease.
 --
 -- KEYS[i]    lock    see lib_rwlock.lua
--- ARGV[1]    lease   integer > 0, milliseconds
+-- ARGV[1]    lease   milliseconds; 0 only checks, and writes nothing
 -- ARGV[i+1]  holder  the ID under which the client should hold KEYS[i]
 --
 -- Returns  for each  1  held for at least lease more
@@ -29,10 +29,10 @@ for i, lock in ipairs(KEYS) do
   -- Both keys in one command, which Redis rejects if only one of them has migrated to another node.
   local reads = redis.pcall('HEXISTS', lock, holder) == 1 and redis.call('EXISTS', lock, key_of(lock, holder, 1)) == 2
   held[i] = (writes or reads) and 1 or 0
-  if reads then
+  if reads and lease > 0 then
     extend(key_of(lock, holder, 1))
   end
-  if held[i] == 1 then
+  if held[i] == 1 and lease > 0 then
     extend(lock)
   else
     local probe = redis.pcall('HDEL', lock, 'holdfast:none') -- see require_primary in lib_rwlock.lua

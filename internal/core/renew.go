@@ -22,6 +22,11 @@ import (
 //
 // Renew also arms the leak check of each holder that has one.
 func (s *Services) Renew(ctx context.Context, leases []*watchdog.Lease) []watchdog.Result {
+	return s.renewFor(ctx, leases, s.Lease)
+}
+
+// renewFor is Renew for the duration d, which may be lease.CheckOnly.
+func (s *Services) renewFor(ctx context.Context, leases []*watchdog.Lease, d time.Duration) []watchdog.Result {
 	bySlot := make(map[int][]int) // indexes into leases
 	for i, l := range leases {
 		if holder, ok := l.Holder.(interface{ ArmLeakCheck() }); ok {
@@ -35,7 +40,7 @@ func (s *Services) Renew(ctx context.Context, leases []*watchdog.Lease) []watchd
 	}
 	results := make([]watchdog.Result, len(leases))
 	for groups := slices.Collect(maps.Values(bySlot)); len(groups) > 0; {
-		groups = s.renew(ctx, leases, groups, results)
+		groups = s.renew(ctx, leases, d, groups, results)
 	}
 	return results
 }
@@ -43,7 +48,7 @@ func (s *Services) Renew(ctx context.Context, leases []*watchdog.Lease) []watchd
 // renew sends one call per group of indexes and fills in results. It returns the leases to retry alone, because
 // another key of their group may have caused the failure, or sent the call to the wrong server.
 func (s *Services) renew(
-	ctx context.Context, leases []*watchdog.Lease, groups [][]int, results []watchdog.Result,
+	ctx context.Context, leases []*watchdog.Lease, d time.Duration, groups [][]int, results []watchdog.Result,
 ) (retryAlone [][]int) {
 	calls := make([]script.Call, len(groups))
 	for i, group := range groups {
@@ -51,9 +56,10 @@ func (s *Services) renew(
 		for _, n := range group {
 			groupKeys, fields = append(groupKeys, leases[n].Key), append(fields, leases[n].Field)
 		}
-		call := leases[group[0]].Renew.(*lease.Renewal).Call(groupKeys, fields, s.Lease)
-		// Replicas must acknowledge every renewal. Otherwise a partitioned old master would keep renewing.
-		calls[i] = call.Replicated(func(any) bool { return true })
+		calls[i] = leases[group[0]].Renew.(*lease.Renewal).Call(groupKeys, fields, d)
+		if d != lease.CheckOnly { // replicas must acknowledge every renewal, or a partitioned old primary would keep renewing
+			calls[i] = calls[i].Replicated(func(any) bool { return true })
+		}
 	}
 	for i, reply := range s.Runner.Batch(ctx, calls, s.renewalTimeout(leases)) {
 		group := groups[i]

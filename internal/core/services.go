@@ -31,6 +31,8 @@ type Services struct {
 	// Scheduler has what the tickets of this client share.
 	Scheduler *sched.Scheduler
 	Watchdog  *watchdog.Watchdog
+	// Checks runs the checks of fixed leases. See Check.
+	Checks *watchdog.Watchdog
 	// Numbered sends the operations that must run exactly once.
 	Numbered *numbered.Client
 	// Lease is the lease of auto-renewed holds.

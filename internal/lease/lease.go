@@ -37,6 +37,9 @@ func Margin(d time.Duration) time.Duration {
 	return max(d/100, min(10*time.Millisecond, d/4))
 }
 
+// CheckOnly is the duration with which the Renewal of a lock only reports whether the lock is held.
+const CheckOnly time.Duration = 0
+
 // Renewal is how one kind of lease is renewed. Leases with the same Renewal are batched.
 type Renewal struct {
 	// Call builds the call that renews each key for d if its field still exists. The script returns 1 or 0

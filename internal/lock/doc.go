@@ -22,7 +22,7 @@
 //
 // Callers change the desired state: grants, waiters and pending operations. The sender compares it with the
 // claim and sends the one command that is due (nextCommandLocked). At most one command of an entry is in flight.
-// Renewals are separate: the watchdog batches them across entries.
+// Renewals and the checks of fixed leases are separate: watchdogs batch them across entries.
 //
 // A command carries absolute state, such as "this holder ID has two holds", so a duplicate is harmless.
 // After a timeout the sender decides again instead of repeating the old command. Semaphores, latches and
@@ -118,6 +118,7 @@
 //	grant.go       adding and ending a grant; its lease and minimum hold time
 //	pending.go     pending operations; replies to update and release
 //	loss.go        expiry and loss
+//	check.go       finding the loss of a fixed lease
 //	margin.go      expired grants, until their safety margin has passed
 //	limit.go       grants that reach their maximum hold time
 //	reentry.go     who may re-enter; which hold an Unlock(ctx) means

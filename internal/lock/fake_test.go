@@ -70,6 +70,7 @@ func runInBubble(t *testing.T, test func(t *testing.T, s *fakeRedis)) {
 				Closed:         closed,
 			},
 			Watchdog:       watchdog.New(watchdog.Config{Lease: 30 * time.Second, Batch: 100, Renew: renewNone, Tasks: tasks}),
+			Checks:         watchdog.New(watchdog.Config{Lease: 30 * time.Second, Batch: 100, Renew: renewNone, Tasks: tasks}),
 			Lease:          30 * time.Second,
 			CommandTimeout: 3 * time.Second,
 			MapName:        func(name string) string { return name },

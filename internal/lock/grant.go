@@ -162,6 +162,7 @@ func (e *entry) stopLeaseIfUnusedLocked(l *heldLease) {
 	e.claim.leaseStopped(l)
 	l.Close()
 	e.svc.Watchdog.Stop(&l.Lease)
+	e.stopCheckIfUnusedLocked()
 }
 
 // endGrantLocked ends a grant, unless it has ended already, and returns its previous state.

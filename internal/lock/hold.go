@@ -89,6 +89,9 @@ func (h *Hold) Context() context.Context {
 		e.lock()
 		defer e.unlock()
 		g.cancel = h.ctx.End
+		if g.isLive() && !g.lease.isRenewed() {
+			e.startCheckLocked()
+		}
 		if !g.isLive() || g.stopRequested {
 			e.cancelContextLocked(g, cmp.Or(g.cause, errs.ErrClosed))
 		}

@@ -63,6 +63,7 @@ type leaseSet struct {
 type fixedLeases struct {
 	soonest leaseHeap
 	longest [2]leaseHeap // indexed by Mode
+	check   *claimCheck  // nil unless the claim is being checked
 }
 
 // add adds a new lease.

@@ -153,6 +153,9 @@ func (e *entry) submit(req *request) (*grant, *waiter, error) {
 	now := time.Now()
 	e.expireLocked(now)
 	parent, grantable, err := e.canGrantLocked(&req.scope, req.kind.Mode)
+	if !grantable {
+		e.startCheckLocked()
+	}
 	if err == nil {
 		err = e.checkAdmissionLocked(now, req, parent, grantable)
 	}

@@ -54,6 +54,16 @@ func (e *entry) onKeyMissingLocked(now time.Time) {
 	}
 }
 
+// onGoneLocked handles a renewal or a check that didn't find the claim.
+func (e *entry) onGoneLocked(now time.Time, cause error) {
+	if e.transfer != nil { // it may have run after the transfer, whose reply decides
+		e.transfer.deferredLoss = cause
+	} else {
+		e.loseClaimLocked(now, cause)
+	}
+	e.wakeSenderLocked()
+}
+
 // loseClaimLocked ends the claim, and with it all grants and pending operations.
 func (e *entry) loseClaimLocked(now time.Time, cause error) {
 	e.claim.lost()

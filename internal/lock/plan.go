@@ -89,6 +89,9 @@ func (e *entry) planLocked(now time.Time) (*command, time.Time) {
 		e.claim.clear()
 	}
 	reentrant := e.admitLocked(now)
+	if e.waiterCountLocked() > 0 { // a hold that was granted after they arrived may block them
+		e.startCheckLocked()
+	}
 	e.refreshLinesLocked()
 	e.active.tickets.dequeueReappeared(now, e.isClosing())
 	if retryAt := e.active.retry.at; now.Before(retryAt) {

@@ -81,16 +81,15 @@ func (l *heldLease) LeaseEnded(_ *watchdog.Lease, cause error) {
 	now := time.Now()
 	switch {
 	case l.stopped: // its grants have ended already
-		return
 	case isExpiry(cause):
 		e.onLeaseExpiredLocked(now, l, cause)
-	case e.transfer != nil: // the renewal may have run after the transfer, whose reply decides
-		e.transfer.deferredLoss = cause
-		time.AfterFunc(l.Deadline().Sub(now), e.expire) // the watchdog has dropped this lease
+		e.wakeSenderLocked()
 	default:
-		e.loseClaimLocked(now, cause)
+		if e.transfer != nil {
+			time.AfterFunc(l.Deadline().Sub(now), e.expire) // the watchdog has dropped this lease
+		}
+		e.onGoneLocked(now, cause)
 	}
-	e.wakeSenderLocked()
 }
 
 func (e *entry) expire() {

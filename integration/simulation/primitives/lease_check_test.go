@@ -1,0 +1,174 @@
+package primitives
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
+	"github.com/holdfast-go/holdfast/rlock"
+)
+
+var forAnHour = holdfast.Lease(time.Hour)
+
+// checkedKinds are the kinds of lock, on the name "a".
+var checkedKinds = map[string]func(*holdfast.Client) holdfast.Locker{
+	"plain":  func(c *holdfast.Client) holdfast.Locker { return c.Lock("a") },
+	"fair":   func(c *holdfast.Client) holdfast.Locker { return c.FairLock("a") },
+	"fenced": func(c *holdfast.Client) holdfast.Locker { return c.FencedLock("a") },
+	"spin":   func(c *holdfast.Client) holdfast.Locker { return c.SpinLock("a", nil) },
+	"read":   func(c *holdfast.Client) holdfast.Locker { return c.RWLock("a").Read() },
+	"write":  func(c *holdfast.Client) holdfast.Locker { return c.RWLock("a").Write() },
+	"multi":  func(c *holdfast.Client) holdfast.Locker { return c.MultiLock(c.Lock("a"), c.Lock("b")) },
+}
+
+func (s scene) forceOpen(l holdfast.Locker) {
+	s.Helper()
+	require.True(s, must(l.ForceUnlock(s.Ctx)))
+}
+
+func TestFixedLeaseLearnsOfItsLoss(t *testing.T) {
+	playEach(t, 1, checkedKinds, func(s scene, kind func(*holdfast.Client) holdfast.Locker) {
+		start := time.Now()
+		h := s.must(kind(s.Connect()).Lock(s.Ctx, forAnHour))
+		ctx := h.Context()
+		time.Sleep(2*renewal + time.Second)
+		require.NoError(s, ctx.Err())
+		s.forceOpen(kind(s.Connect()))
+		require.ErrorIs(s, s.ended(ctx), holdfast.ErrLost)
+		require.InDelta(s, 3*renewal, time.Since(start), float64(bubble.Moment))
+		require.ErrorIs(s, h.Unlock(s.Ctx), holdfast.ErrLost)
+	})
+}
+
+func TestFixedLeaseOfAQuorumLearnsOfItsLoss(t *testing.T) {
+	playOn(t, 3, func(s scene) {
+		quorum := func() holdfast.Locker {
+			c := s.Process(bubble.RoundTrip)
+			return rlock.Quorum(c[0].Lock("a"), c[1].Lock("a"), c[2].Lock("a"))
+		}
+		start := time.Now()
+		ctx := s.must(quorum().Lock(s.Ctx, forAnHour)).Context()
+		time.Sleep(time.Second)
+		s.forceOpen(quorum())
+		require.ErrorIs(s, s.ended(ctx), holdfast.ErrLost)
+		require.InDelta(s, renewal, time.Since(start), float64(bubble.Moment))
+	})
+}
+
+func TestLostFixedLeaseStopsBlockingLocalCalls(t *testing.T) {
+	t.Parallel()
+	playAs(t, "refused", func(s scene) {
+		l := s.Connect().Lock("a")
+		s.must(l.Lock(s.Ctx, forAnHour))
+		time.Sleep(time.Minute)
+		s.forceOpen(s.Connect().Lock("a"))
+		require.ErrorIs(s, bubble.ErrOf(l.TryLock(s.Ctx)), holdfast.ErrNotAcquired, "it begins the check")
+		time.Sleep(time.Second)
+		s.unlock(s.must(l.TryLock(s.Ctx)))
+	})
+	playAs(t, "blocked", func(s scene) {
+		l := s.Connect().Lock("a")
+		s.must(l.Lock(s.Ctx, forAnHour))
+		time.Sleep(time.Minute)
+		s.forceOpen(s.Connect().Lock("a"))
+		s.unlock(s.must(l.TryLock(s.Ctx, holdfast.Wait(time.Second))))
+	})
+	playAs(t, "waiting since before the grant", func(s scene) {
+		other, l := s.Connect().Lock("a"), s.Connect().Lock("a")
+		h := s.must(other.Lock(s.Ctx))
+		first := s.blocked(func() (*holdfast.Hold, error) { return l.Lock(s.Ctx, forAnHour) })
+		second := s.blocked(func() (*holdfast.Hold, error) { return l.TryLock(s.Ctx, holdfast.Wait(renewal+time.Second)) })
+		s.unlock(h)
+		s.must(s.soon(first))
+		s.forceOpen(other)
+		require.NoError(s, (<-second).Err)
+	})
+}
+
+func TestCheckIsNoRenewal(t *testing.T) {
+	playEach(t, 1, checkedKinds, func(s scene, kind func(*holdfast.Client) holdfast.Locker) {
+		const fixed = 25 * time.Second
+		var renewals atomic.Int32
+		c := s.Connect(holdfast.WithObserver(func(e holdfast.Event) {
+			switch e.(type) {
+			case holdfast.Renewed, holdfast.RenewalFailed:
+				renewals.Add(1)
+			}
+		}))
+		h := s.must(kind(c).Lock(s.Ctx, holdfast.Lease(fixed)))
+		ctx, deadline := h.Context(), h.ExpiresAt()
+		time.Sleep(2*renewal + time.Second)
+		require.Equal(s, deadline, h.ExpiresAt())
+		for _, key := range bubble.Val(s, s.Admin.Keys(s.Ctx, "*")) {
+			if ttl := bubble.Val(s, s.Admin.PTTL(s.Ctx, key)); key != "holdfast:waits" {
+				require.LessOrEqual(s, ttl, fixed-2*renewal, key)
+			}
+		}
+		require.ErrorIs(s, s.ended(ctx), holdfast.ErrLost)
+		require.Equal(s, deadline, time.Now())
+		require.Zero(s, renewals.Load())
+	})
+}
+
+func TestChecksCostOnlyWhatIsNeeded(t *testing.T) {
+	t.Parallel()
+	playAs(t, "a short hold", func(s scene) {
+		checks := record(s, "renew.lua")
+		require.NoError(s, s.Connect().Lock("a").Do(s.Ctx, func(context.Context) error {
+			time.Sleep(renewal - time.Second)
+			return nil
+		}, forAnHour))
+		time.Sleep(time.Minute)
+		require.Empty(s, checks())
+	})
+	playAs(t, "a cooldown", func(s scene) {
+		checks := record(s, "renew.lua")
+		s.must(s.Connect().Lock("a").TryLock(s.Ctx, forAnHour))
+		time.Sleep(2 * time.Hour)
+		require.Empty(s, checks())
+	})
+	playAs(t, "a permit", func(s scene) {
+		checks := record(s, "permits_renew.lua")
+		ctx := must(s.Connect().ExpirableSemaphore("a").WithLimit(1).Acquire(s.Ctx, forAnHour)).Context()
+		time.Sleep(time.Minute)
+		require.Empty(s, checks())
+		require.NoError(s, ctx.Err())
+	})
+	playAs(t, "many holds", func(s scene) {
+		c := s.Connect()
+		for i := range 300 {
+			s.must(c.Lock(fmt.Sprint(i)).Lock(s.Ctx, forAnHour)).Context()
+		}
+		checks := record(s, "renew.lua")
+		time.Sleep(6*renewal + renewal/2)
+		require.InDelta(s, 6*3, len(checks()), 3, "batches of 100")
+	})
+}
+
+func TestCheckWithoutAReplyEndsNothing(t *testing.T) {
+	play(t, func(s scene) {
+		p, c := s.ConnectVia()
+		ctx := s.must(c.Lock("a").Lock(s.Ctx, forAnHour)).Context()
+		refusal := p.Add(faultproxy.Rule{Match: s.sending("renew.lua"), Do: faultproxy.Refusal("READONLY You can't write against a read only replica.")})
+		time.Sleep(30 * time.Minute)
+		require.NoError(s, ctx.Err())
+		require.InDelta(s, int(30*time.Minute/renewal), refusal.Hits(), 10, "it isn't retried faster for long")
+		refusal.Remove()
+		s.disconnect(c)
+		time.Sleep(5 * time.Minute)
+		require.NoError(s, ctx.Err())
+
+		s.forceOpen(s.Connect().Lock("a"))
+		s.Link(c).Refuse(false)
+		start := time.Now()
+		require.ErrorIs(s, s.ended(ctx), holdfast.ErrLost)
+		require.LessOrEqual(s, time.Since(start), renewal+bubble.Moment)
+	})
+}

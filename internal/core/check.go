@@ -1,0 +1,57 @@
+package core
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/lease"
+	"github.com/holdfast-go/holdfast/watchdog"
+)
+
+// Check asks Redis every third of the client's lease whether a lock is still held, without renewing the lock.
+//
+// A watchdog of its own schedules and batches the checks. What it tracks is only a stand-in that never expires, so a
+// check can't move the deadline of a hold, and a check without a reply ends nothing. The stand-in is lost when Redis
+// says "not held". Its Holder must embed the Check.
+type Check struct {
+	watchdog.Lease
+	unanswered atomic.Int32 // attempts in a row
+}
+
+// maxCheckRetries is how often a check is retried at the pace of a renewal, which is for half a period. Further attempts
+// are a period apart, because a fixed lease can outlast an outage of hours.
+const maxCheckRetries = 8
+
+// answered records the outcome of an attempt, and reports whether the next attempt can wait for a whole period.
+func (c *Check) answered(hasReply bool) bool {
+	if hasReply {
+		c.unanswered.Store(0)
+		return true
+	}
+	return c.unanswered.Add(1) > maxCheckRetries
+}
+
+// StartCheck starts c, whose first attempt is due a period after confirmedAt.
+func (s *Services) StartCheck(c *Check, confirmedAt time.Time) {
+	c.Extend(confirmedAt, lease.Max)
+	s.Checks.Keep(&c.Lease)
+}
+
+// StopCheck ends c. The reply to an attempt in flight is ignored.
+func (s *Services) StopCheck(c *Check) {
+	c.Close()
+	s.Checks.Stop(&c.Lease)
+}
+
+// RunChecks is Renew for the watchdog of checks.
+func (s *Services) RunChecks(ctx context.Context, standIns []*watchdog.Lease) []watchdog.Result {
+	results := s.renewFor(ctx, standIns, lease.CheckOnly)
+	for i, l := range standIns {
+		r := &results[i]
+		if r.Verdict != watchdog.Gone && l.Holder.(interface{ answered(bool) bool }).answered(r.Verdict == watchdog.Renewed) {
+			r.Verdict = watchdog.Renewed
+		}
+	}
+	return results
+}
