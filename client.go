@@ -145,13 +145,14 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 	c := newClient(rdb, nil, checkup.Sentinels{}, dial.LongDelaysOf(rdb), set)
 	c.server = dial.DescribeClient(rdb)
 	if transport.IsMultiDB(rdb) {
-		c.services.Log.Error("holdfast: " + transport.MultiDBProblem + "; " + transport.MultiDBAdvice)
+		c.services.Setup.Warn("multi-db", core.Warning{Level: slog.LevelError, Message: transport.MultiDBProblem, Detail: "locks are unsafe", Advice: transport.MultiDBAdvice})
 	}
 	return c, nil
 }
 
 func newClient(rdb redis.UniversalClient, owned io.Closer, sentinels checkup.Sentinels, longDelays []dial.Delay, set settings) *Client {
 	s := set.svc
+	hasLogger := s.Log != nil
 	s.QueueLogs()
 	set.combineObservers()
 	s.ClientID = set.label + "/" + uuid.NewString()
@@ -221,13 +222,10 @@ func newClient(rdb redis.UniversalClient, owned io.Closer, sentinels checkup.Sen
 	}
 	s.Watchdog = watchdog.New(cfg)
 	s.Reports = set.newReporter()
-	warnings := set.unitWarnings(longDelays)
-	for _, w := range warnings {
-		s.Log.Warn("holdfast: a duration may lack its unit", "detail", w.Detail, "advice", w.Advice)
-	}
+	warnings := set.warn(longDelays)
 	c := &Client{services: s, owned: owned, checker: checkup.New(s, wire, sentinels, warnings), stopAcquiring: sync.OnceFunc(func() { close(closing) })}
 	c.byName = NamedLocks{client: c}
-	if set.hasLogger {
+	if hasLogger {
 		c.logger = s.Log
 	}
 	return c
@@ -297,6 +295,8 @@ func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option
 // at most the command timeout, even if ctx allows more. (With more than 1,000 names or requests, the timeout restarts
 // as long as Redis keeps replying.) Canceling ctx ends the wait early. In either case Shutdown then closes the client
 // as [Client.Close] does, but returns at most 200 ms after ctx has ended.
+//
+// A permit with a fixed lease stays acquired if another client has extended it by its ID.
 //
 // Locks and expirable permits that were not released by then are left to expire, and the error names them. The permits
 // of a plain semaphore have no lease. If their release is still unconfirmed, it is abandoned, and the permits may leak.

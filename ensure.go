@@ -62,6 +62,7 @@ func Ensure[T any](ctx context.Context, c *Client, name string,
 	if err := l.Object().Validate(ctx, "ensure"); err != nil {
 		return none, err
 	}
+	c.services.Setup.CheckOptions(&options)
 	value, found, err := load(ctx)
 	if err != nil {
 		return none, errs.NotDone(err)

@@ -64,6 +64,7 @@ func (c *Client) Idempotent(ctx context.Context, name string, keep time.Duration
 	if err := lease.Check(keep, "time to keep the result"); err != nil {
 		return Result{}, err
 	}
+	c.services.Setup.CheckUnit(core.KeepTime, keep)
 	l := rlock.PlainLock(c.services, name)
 	out, err := result.Do(ctx, l, &c.results, lease.Round(keep), fn, hold.CallSiteAt(1), opts)
 	return Result(out), errs.NotDone(err)

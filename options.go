@@ -46,10 +46,10 @@ type settings struct {
 	replicas  transport.Replicas
 	shedAbove int
 	label     string
+	prefix    string // of WithPrefix
 
-	givenReplicaTimeout time.Duration // before rounding
+	givenLease, givenTokenTTL, givenReplicaTimeout time.Duration // before rounding
 
-	hasLogger      bool
 	withoutReports bool
 	breakDeadlocks bool
 }
@@ -62,7 +62,6 @@ func parseOptions(opts []Option) (settings, error) {
 			FairTimeout:    5 * time.Minute,
 			CommandTimeout: 3 * time.Second,
 			MapName:        func(name string) string { return name },
-			Log:            slog.New(slog.DiscardHandler),
 		},
 		batch:     100,
 		shedAbove: throttle.DefaultRate,
@@ -93,7 +92,7 @@ func WithLease(d time.Duration) Option {
 	if d < 30*time.Millisecond {
 		return invalidOption("WithLease(%v): the lease must be at least 30ms to be renewed in time", d)
 	}
-	return validOption(func(s *settings) { s.svc.Lease = lease.Round(d) })
+	return validOption(func(s *settings) { s.svc.Lease, s.givenLease = lease.Round(d), d })
 }
 
 // WithoutReleaseErrors makes every Do method, [Guard], [GuardWith] and schedule.Once return the very value that their
@@ -276,7 +275,7 @@ func WithTokenTTL(d time.Duration) Option {
 	if d < time.Second {
 		return invalidOption("WithTokenTTL(%v): the TTL must be at least 1s, and more than the server's clock can go back; omit the option to keep tokens forever", d)
 	}
-	return validOption(func(s *settings) { s.svc.ClockTokens, s.svc.TokenTTL = true, lease.Round(d) })
+	return validOption(func(s *settings) { s.svc.ClockTokens, s.svc.TokenTTL, s.givenTokenTTL = true, lease.Round(d), d })
 }
 
 // checkReplicas validates the timeout of WithReplicas against the lease and the other timeouts. read is
@@ -331,9 +330,12 @@ func WithShardedPubSub(mode ShardedPubSub) Option {
 
 // WithPrefix adds a prefix to every name to form its Redis key. Use a different prefix for each application that
 // shares a server. The equivalent in Redisson is a NameMapper.
+//
+// The prefix is used as it is. If it has what a .env file may leave in a value, such as a carriage return, quotes or a
+// trailing space, the log and [Client.Diagnose] warn: a process with the clean value locks other keys.
 func WithPrefix(prefix string) Option {
 	prefix = strings.Clone(prefix)
-	return WithNameMapper(func(name string) string { return prefix + name })
+	return validOption(func(s *settings) { s.prefix, s.svc.MapName = prefix, func(name string) string { return prefix + name } })
 }
 
 // WithNameMapper sets the function that maps a name to its Redis key. It must be a pure function, and services that
@@ -345,7 +347,7 @@ func WithNameMapper(key func(name string) string) Option {
 	if key == nil {
 		return invalidOption("WithNameMapper(nil): omit the option instead")
 	}
-	return validOption(func(s *settings) { s.svc.MapName = key })
+	return validOption(func(s *settings) { s.prefix, s.svc.MapName = "", key })
 }
 
 // WithLabel sets a human-readable name for the client, such as "orders-7f9c". The default is
@@ -388,7 +390,8 @@ func cleanLabel(s string) string {
 }
 
 // WithLogger sets the logger for lost holds, failed renewals, lost connections and requests that time out.
-// By default nothing is logged, so set it in production. go-redis logs separately to stderr; see [RedisLogger].
+// Set it in production. Without it, only warnings about the client's set-up are logged, once each, to [slog.Default].
+// go-redis logs separately to stderr; see [RedisLogger].
 //
 // The handler runs on a background goroutine, so it never delays a call, a renewal or the end of a hold. If it
 // falls 65,536 records behind, further records are dropped and a warning reports their number. [Client.Close] waits
@@ -397,7 +400,7 @@ func WithLogger(log *slog.Logger) Option {
 	if log == nil {
 		return invalidOption("WithLogger(nil): omit the option instead")
 	}
-	return validOption(func(s *settings) { s.svc.Log, s.hasLogger = log, true })
+	return validOption(func(s *settings) { s.svc.Log = log })
 }
 
 // RedisLogger returns an adapter that makes go-redis write its messages to log as warnings, instead of to stderr:

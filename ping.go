@@ -39,7 +39,8 @@ type checker interface {
 //   - [ErrEvicts] if a primary may evict locks when its memory is full.
 //   - [ErrNoPubSub] if waiters have to poll. It also matches its cause, such as ErrDenied for a forbidden channel.
 //
-// The version and the eviction policy are checked only if the user may run INFO.
+// The version and the eviction policy are checked only if the user may run INFO. The first Ping that finds no failure
+// also checks the permissions at the sentinels of [Open], in the background, and logs a refusal.
 func (c *Client) Ping(ctx context.Context) error {
 	if err := checkContext(ctx, "Ping"); err != nil {
 		return err
@@ -56,15 +57,16 @@ func (c *Client) Ping(ctx context.Context) error {
 // Locks work unless a result is [CheckFailed]. On a cluster each result is the worst of all primaries. The checks are,
 // in this order:
 //
-//   - connection fails without a reply, or for a wrong password or database. It warns of a timeout that may lack its
-//     unit.
+//   - connection fails without a reply, or for a wrong password or database. It warns of a duration that may lack its
+//     unit, and of a prefix with a carriage return, quotes or the like.
 //   - tls fails if the handshake fails. It warns of an unverified certificate, and of an unencrypted connection to
 //     another host or through Sentinel.
 //   - version fails if the server is older than Redis 6.2.
 //   - topology fails for a replica, a sentinel, the wrong kind of client or a slot without a primary, and if the
 //     sentinels in the URL of [Open] name different primaries. It warns of a redis:// URL to a cluster node that serves
 //     all slots, and of a *redis.MultiDBClient.
-//   - rights fails if a command or key is denied. It warns if only the queue of waiting clients is denied.
+//   - rights fails if a command or key is denied, or if a sentinel in the URL of [Open] refuses the subscription that
+//     announces a failover. It warns if only the queue of waiting clients is denied.
 //   - eviction fails if memory is full. It warns if locks can be evicted.
 //   - persistence fails if the server rejects writes because it can't save. It warns if the append-only file is off, or
 //     isn't synced to disk (appendfsync no, no-appendfsync-on-rewrite yes). Without CONFIG GET, it passes if that file

@@ -6,7 +6,9 @@ import (
 	_ "embed"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -43,16 +45,28 @@ type ValuesOption func(*Values) error
 // fences never expire, like the tokens of locks. Any other d must be at least one second.
 //
 // Set d far above the longest time that a holder's write can be delayed.
-// Once a fence has expired, an old token is accepted.
+// Once a fence has expired, an old token is accepted. A d that looks like days in milliseconds, without a unit,
+// causes a warning to slog.Default.
 func KeepFence(d time.Duration) ValuesOption {
 	return func(v *Values) error {
 		if d != 0 && d < time.Second {
 			return invalid("KeepFence(%v): must be 0 or at least 1s, and should far exceed any delay of a write", d)
 		}
+		if d > 0 && d < time.Minute && d%dayInMillis == 0 {
+			warnOfUnit.Do(func() {
+				slog.Warn("holdfast: a duration may lack its unit", "detail", fmt.Sprintf("KeepFence is %v", d),
+					"advice", fmt.Sprintf("give it a unit, as in %d*time.Millisecond: a number without a unit means nanoseconds", int64(d)))
+			})
+		}
 		v.fenceTTL = d
 		return nil
 	}
 }
+
+// dayInMillis is a day that was written in milliseconds, without its unit. KeepFence accepts twelve of those or more.
+const dayInMillis = 86_400_000
+
+var warnOfUnit sync.Once
 
 // NewValues returns a Values that uses rdb. It doesn't contact Redis.
 // A nil client or an invalid option returns holdfast.ErrInvalid.

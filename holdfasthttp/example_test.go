@@ -64,6 +64,8 @@ func ExampleIdempotencyConfig() {
 
 	once, _ := holdfasthttp.Idempotency(client, holdfasthttp.IdempotencyConfig{
 		Caller: func(r *http.Request) string { return r.Header.Get("Authorization") },
+		// This is safe if the handler sends 503 only when it has changed nothing.
+		Retryable: func(status int) bool { return status == http.StatusServiceUnavailable },
 	})
 	orders := 0
 	handler := once(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -34,7 +34,8 @@ type exchange struct {
 	// resourceTag and payloadTag form the label of the lock, which tells other requests what is running.
 	resourceTag, payloadTag string
 
-	rec *recorder // set if the handler runs
+	rec          *recorder // set if the handler runs
+	storedStatus int       // of the handler's response
 }
 
 var (
@@ -93,6 +94,8 @@ func (x *exchange) serve(ctx context.Context) {
 		if err != nil && !errors.Is(err, errRetryable) {
 			x.failures.logger().Error("holdfast: storing an idempotent response failed; a retry may run the handler again",
 				"method", strings.Clone(x.r.Method), "path", strings.Clone(x.r.URL.EscapedPath()), "name", name, "cause", err)
+		} else if err == nil {
+			x.warnOfStoredFailure(x.storedStatus)
 		}
 		x.rec.send()
 	case errors.Is(err, holdfast.ErrNotAcquired), errors.Is(err, errOtherName):
@@ -159,6 +162,7 @@ func (x *exchange) record(ctx context.Context) ([]byte, error) {
 		return nil, errRetryable
 	}
 	resp.Resource, resp.Fingerprint, resp.Partial = x.resource, x.payload.digest, x.payload.isPartial
+	x.storedStatus = resp.Status
 	return resp.encode()
 }
 

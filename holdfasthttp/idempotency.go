@@ -7,10 +7,13 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/result"
 )
 
 // IdempotencyConfig configures [Idempotency]. Caller is required.
@@ -27,10 +30,12 @@ type IdempotencyConfig struct {
 	// MaxResponseBytes limits the body and header of a stored response. The default is 1 MiB.
 	MaxResponseBytes int64
 	// Retryable reports whether a status means that the request had no effect. Such a response is not stored, so a retry
-	// runs the handler again. By default every response is stored, errors too.
+	// runs the handler again. By default every response is stored, errors too, because a 503 may follow a side effect.
+	// The first 429, 503 or 504 that is stored then causes a warning. Return true only for a status that the handler sends
+	// before it has changed anything, or after a rollback.
 	Retryable func(status int) bool
-	// Log receives the failures to check a key, at most one per second, and every failure to store a response. The default
-	// is slog.Default.
+	// Log receives the failures to check a key, at most one per second, every failure to store a response, and warnings
+	// about this configuration. The default is slog.Default.
 	Log *slog.Logger
 }
 
@@ -98,15 +103,18 @@ func Idempotency(client *holdfast.Client, cfg IdempotencyConfig) (Middleware, er
 	case cfg.MaxRequestBytes < 0 || cfg.MaxResponseBytes < 0:
 		return nil, errs.Invalid("Idempotency: MaxRequestBytes and MaxResponseBytes must not be negative")
 	}
-	failures := &failureLog{log: cfg.Log}
-	return func(next http.Handler) http.Handler { return &idempotency{client, cfg, failures, next} }, nil
+	result.ServicesOf(client).Setup.CheckUnitTo(cfg.Log, core.KeepTime, cfg.Keep)
+	failures, storedFailure := &failureLog{log: cfg.Log}, new(sync.Once)
+	return func(next http.Handler) http.Handler { return &idempotency{client, cfg, failures, storedFailure, next} }, nil
 }
 
 type idempotency struct {
 	client   *holdfast.Client
 	cfg      IdempotencyConfig
 	failures *failureLog
-	next     http.Handler
+	// storedFailure limits warnOfStoredFailure to one line.
+	storedFailure *sync.Once
+	next          http.Handler
 }
 
 func (m *idempotency) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -123,6 +131,17 @@ func (m *idempotency) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if body, ok := m.readBody(w, r); ok {
 			m.serveOnce(w, r, key, body)
 		}
+	}
+}
+
+// warnOfStoredFailure warns once if a response that invites a retry was stored, and no Retryable has decided that.
+func (m *idempotency) warnOfStoredFailure(status int) {
+	invitesRetry := status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable || status == http.StatusGatewayTimeout
+	if invitesRetry && m.cfg.Retryable == nil {
+		m.storedFailure.Do(func() {
+			m.failures.logger().Warn("holdfast: a temporary failure was stored, so every retry gets it; "+
+				"set IdempotencyConfig.Retryable if this status means that the request had no effect", "status", status, "keep", m.cfg.Keep)
+		})
 	}
 }
 

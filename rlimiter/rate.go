@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/numbered"
@@ -99,6 +100,10 @@ func (l *Limiter) rateArgs(k Kind, n int64, per time.Duration, opts []RateOption
 	case c.KeepAlive > 0 && lease.Round(c.KeepAlive) < c.Interval:
 		return nil, l.obj.Invalid(opSetRate,
 			"keep alive %v is shorter than the interval %v: the limiter would forget what it has granted", c.KeepAlive, per)
+	}
+	l.obj.Svc.Setup.CheckUnit(core.LimiterInterval, per)
+	if c.KeepAlive != per {
+		l.obj.Svc.Setup.CheckUnit("KeepAlive", c.KeepAlive)
 	}
 	return []any{c.Rate, c.Interval.Milliseconds(), int(c.Kind), lease.Round(c.KeepAlive).Milliseconds()}, nil
 }

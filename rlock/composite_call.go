@@ -48,6 +48,9 @@ func (l *composite) call(ctx context.Context, kind string, opts []Option, blocki
 	// One client reports the call, so that it counts once. If all members are custom Lockers, no client is known, and the
 	// attempts stay unmarked so that they count in its place.
 	clients := l.clients()
+	if len(clients) > 0 && !o.Inner {
+		clients[0].Setup.CheckOptions(&o)
+	}
 	if i := slices.IndexFunc(clients, (*core.Services).WatchesWaits); i >= 0 && !o.Inner {
 		end := clients[i].BeginWait(hold.Subject{Name: l.name, Kind: kind, Permits: 1, Reentry: l.encloses(owner.ScopeOf(ctx)), Context: ctx})
 		defer func() { end(errs.HolderIn(err), err) }()

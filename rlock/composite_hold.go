@@ -237,7 +237,7 @@ func (g *compositeHold) Extend(ctx context.Context, d time.Duration) error {
 	if ctx.Err() == nil { // otherwise nothing is sent, and the terms must not change
 		members = g.raise(&g.terms.leaseEnd, d)
 	}
-	return quorumError(g.composite.need, forEach(len(members), func(i int) error { return members[i].Extend(ctx, d) }))
+	return quorumError(g.composite.need, forEach(len(members), func(i int) error { return members[i].extend(ctx, d) }))
 }
 
 // ReserveFor implements hold.Impl.

@@ -1,6 +1,7 @@
 package rlock
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -8,6 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
+	"github.com/holdfast-go/holdfast/internal/slip"
 )
 
 // Hold is one acquisition of a lock. Re-entering the lock returns another Hold, and each must be
@@ -104,6 +106,12 @@ func (h *Hold) Unlock(ctx context.Context) error { return h.state().Unlock(ctx) 
 //   - ErrNotReplicated, together with ErrUncertain. The previous lease still applies.
 //   - ErrUnavailable, ErrDenied, ErrClosed.
 func (h *Hold) Extend(ctx context.Context, d time.Duration) error {
+	h.checkUnit("the time of Extend", d)
+	return h.extend(ctx, d)
+}
+
+// extend is Extend for a duration that this package has computed.
+func (h *Hold) extend(ctx context.Context, d time.Duration) error {
 	if ctx == nil {
 		return core.ErrNilContext("extend", h.Name())
 	}
@@ -126,7 +134,18 @@ func (h *Hold) AtLeast(d time.Duration) error {
 	if err := lease.Check(d, "minimum hold time"); err != nil {
 		return err
 	}
+	h.checkUnit("AtLeast", d)
 	return h.state().ReserveFor(lease.Round(d))
+}
+
+// checkUnit is core.Setup.CheckUnit for the first client of the hold.
+func (h *Hold) checkUnit(what string, d time.Duration) {
+	if !slip.LacksUnit(d) {
+		return
+	}
+	if client := cmp.Or(h.clients()...); client != nil {
+		client.Setup.CheckUnit(what, d)
+	}
 }
 
 // Detach ends the hold without releasing the lock, and returns a handle. Client.Resume turns the

@@ -330,7 +330,7 @@ func (a *multiAttempt) alignLeases() error {
 	}
 	end, margin := a.last.ExpiresAt(), lease.Margin(a.call.opts.Lease)
 	older := slices.DeleteFunc(slices.Clone(a.holds), func(h *Hold) bool { return end.Sub(h.ExpiresAt()) <= margin })
-	return lossFirst(forEach(len(older), func(i int) error { return older[i].Extend(a.call.ctx, time.Until(end)+margin) }))
+	return lossFirst(forEach(len(older), func(i int) error { return older[i].extend(a.call.ctx, time.Until(end)+margin) }))
 }
 
 // wrapError turns the error of the member with index failed into the error of the call.

@@ -31,7 +31,7 @@ type terms struct {
 func (t terms) apply(ctx context.Context, h *Hold) error {
 	h.state().SetLimit(t.limit)
 	if d := time.Until(t.leaseEnd); d > 0 {
-		if err := h.Extend(ctx, d); err != nil {
+		if err := h.extend(ctx, d); err != nil {
 			return err
 		}
 	}

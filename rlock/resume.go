@@ -55,6 +55,7 @@ func ResumeMulti(ctx context.Context, svc *core.Services, handle string, resume 
 	if err != nil {
 		return nil, err
 	}
+	svc.Setup.CheckOptions(&o)
 	opts = o.ForMember()
 	handle = strings.Clone(handle) // the undo outlives the call
 	unlockHandle, err := svc.LockHandle(ctx, "resume", name, handle)

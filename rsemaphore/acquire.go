@@ -121,6 +121,7 @@ type acquisition struct {
 }
 
 func (e *Expirable) newAcquisition(opName string, wanted int, options hold.Options) *acquisition {
+	e.obj.Svc.Setup.CheckOptions(&options)
 	return &acquisition{
 		sem:       e,
 		op:        opName,

@@ -210,5 +210,6 @@ func (s counter) validateTTL(opName string, d time.Duration) (int64, error) {
 	if d <= 0 {
 		return 0, s.obj.Invalid(opName, "TTL %v is not positive; use Delete to remove the semaphore", d)
 	}
+	s.obj.Svc.Setup.CheckUnit("the TTL of a semaphore", d)
 	return lease.Round(d).Milliseconds(), nil
 }

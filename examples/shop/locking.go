@@ -24,7 +24,7 @@ func (p *pod) usage(r *http.Request) (rquota.Decision, error) {
 // protect limits each customer to the requests of its plan, and places an order once however often it is sent.
 func (p *pod) protect(api http.Handler) (http.Handler, error) {
 	limited, errLimit := holdfasthttp.RateLimit(p.client, plans)
-	once, errOnce := holdfasthttp.Idempotency(p.client, holdfasthttp.IdempotencyConfig{Caller: customer, Required: true})
+	once, errOnce := holdfasthttp.Idempotency(p.client, holdfasthttp.IdempotencyConfig{Caller: customer, Required: true, Retryable: hadNoEffect})
 	if err := errors.Join(errLimit, errOnce); err != nil {
 		return nil, err
 	}
@@ -34,6 +34,11 @@ func (p *pod) protect(api http.Handler) (http.Handler, error) {
 	return mux, nil
 }
 
+var errTryLater = errors.New("nothing was sold")
+
+// hadNoEffect reports whether a retry may run the handler again. The shop sends 503 only before it has changed anything.
+func hadNoEffect(status int) bool { return status == http.StatusServiceUnavailable }
+
 // catalog returns the catalog. If it isn't cached, one pod builds it.
 func (p *pod) catalog(ctx context.Context) (string, error) {
 	return holdfast.Ensure(ctx, p.client, "catalog", p.cachedCatalog, p.buildCatalog)
@@ -42,7 +47,7 @@ func (p *pod) catalog(ctx context.Context) (string, error) {
 // sell takes one item from the stock, if there is one.
 func (p *pod) sell(ctx context.Context, item string) (order int64, err error) {
 	if err := p.client.ByName().Lock(ctx, "stock:"+item); err != nil {
-		return 0, err
+		return 0, errors.Join(errTryLater, err)
 	}
 	defer func() { err = errors.Join(err, p.client.ByName().Unlock(ctx, "stock:"+item)) }()
 	return p.takeFromStock(ctx, item)

@@ -54,6 +54,9 @@ func (p *pod) reply(w http.ResponseWriter, text string, err error) {
 	switch {
 	case errors.Is(err, errSoldOut):
 		http.Error(w, "sold out", http.StatusGone)
+	case errors.Is(err, errTryLater):
+		stage.Say(p.name, "%v", err)
+		http.Error(w, "try again later", http.StatusServiceUnavailable)
 	case err != nil:
 		stage.Say(p.name, "%v", err)
 		http.Error(w, "the shop has a problem", http.StatusInternalServerError)

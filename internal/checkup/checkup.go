@@ -10,9 +10,12 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
+	"sync"
 
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/slip"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/transport"
 )
@@ -26,11 +29,13 @@ type Checker struct {
 	transport *transport.Transport
 	sentinels Sentinels
 	warnings  []Check
+
+	firstPing sync.Once // starts warnOfSentinels
 }
 
 // New returns the checker of a client. Diagnose adds the warnings, which are about the client's settings, to its results.
 func New(s *core.Services, t *transport.Transport, sentinels Sentinels, warnings []Check) *Checker {
-	return &Checker{s, t, sentinels, warnings}
+	return &Checker{svc: s, transport: t, sentinels: sentinels, warnings: warnings}
 }
 
 // checkup is one run of the checks.
@@ -65,6 +70,7 @@ func (c *Checker) Ping(ctx context.Context) error {
 		}
 		warnings = append(warnings, check.Err)
 	}
+	c.firstPing.Do(c.warnOfSentinels)
 	return errors.Join(warnings...)
 }
 
@@ -74,10 +80,26 @@ func (c *Checker) Diagnose(ctx context.Context) ([]Check, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, warning := range c.warnings {
+	for _, warning := range append(c.checkPrefix(), c.warnings...) {
 		checks[slices.Index(names, warning.Name)].addWarning(warning)
 	}
 	return checks, nil
+}
+
+// checkPrefix warns if the prefix, or what a name mapper adds to a name, has what a configuration file may have left in it.
+func (c *Checker) checkPrefix() []Check {
+	name := probeName()
+	key := c.svc.MapName(name)
+	what, text := "mapped name", key
+	if prefix, ok := strings.CutSuffix(key, name); ok {
+		what, text = "prefix", prefix
+	}
+	cause := slip.Cause(text)
+	if cause == "" {
+		return nil
+	}
+	w := core.TextWarning(what, text, cause)
+	return []Check{advised(Connection, w.Detail, w.Advice)}
 }
 
 func (c checkup) run(ctx context.Context) ([]Check, error) {
@@ -95,7 +117,10 @@ func (c checkup) run(ctx context.Context) ([]Check, error) {
 		}
 		return nil
 	})
-	all := append(slices.Concat(found...), c.checkSentinels(ctx)...)
+	all := slices.Concat(found...)
+	if c.thorough {
+		all = append(all, c.checkSentinels(ctx)...)
+	}
 	if ctx.Err() != nil || task.IsClosed(c.svc.Tasks.Done()) {
 		return nil, c.interrupted(ctx, all)
 	}

@@ -52,6 +52,7 @@ type Services struct {
 	// MapName maps a name to its key.
 	MapName func(string) string
 	Log     *slog.Logger
+	Setup   Setup
 	// Observe receives events. It is nil if there is no observer. Call it through Emit.
 	Observe func(hold.Event)
 	// Instruments are called only if there is an observer too.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/lease"
+	"github.com/holdfast-go/holdfast/internal/slip"
 )
 
 // Options are the settings of one acquisition. When you add a field, decide in ForMember whether the
@@ -26,6 +27,8 @@ type Options struct {
 	Inner           bool          // see Subject.Inner
 	Role            Role
 	CallSite        CallSite // 0 if the user called the lock directly
+
+	GivenLease, GivenMinHold time.Duration // before ParseOptions has rounded them
 }
 
 // Waits reports whether the acquisition waits for a busy lock. blocking is the result if Wait isn't set.
@@ -39,7 +42,7 @@ func (o *Options) Waits(blocking bool) bool {
 // Explain returns err, the error of the acquisition. If the name was busy and Wait is too short to be meant, it asks
 // about the unit: Java's tryLock(5, SECONDS) is easily ported as Wait(5), which works until there is contention.
 func (o *Options) Explain(err error) error {
-	if err == nil || o.Inner || o.Wait <= 0 || o.Wait >= time.Millisecond {
+	if err == nil || o.Inner || !slip.LacksUnit(o.Wait) {
 		return err
 	}
 	return errs.WithNote(err, fmt.Sprintf("Wait was only %v: is a unit missing, such as time.Second?", o.Wait))
@@ -135,6 +138,7 @@ func ParseOptions(opts []Option) (Options, error) {
 	if o.MaxHold != 0 {
 		badMaxHold = lease.Check(o.MaxHold, "maximum hold time")
 	}
+	o.GivenLease, o.GivenMinHold = o.Lease, o.MinHold
 	o.Lease, o.MinHold = lease.Round(o.Lease), lease.Round(o.MinHold)
 	return o, cmp.Or(badLease, badMinHold, badMaxHold)
 }

@@ -71,6 +71,8 @@ func Run(ctx context.Context, l *lock.Lock, job Job, site hold.CallSite) (result
 	case job.AtMost < 0, job.StartWithin < 0:
 		return obj.Invalid("run", "AtMost and StartWithin must not be negative; 0 means no limit")
 	}
+	obj.Svc.Setup.CheckUnitTo(job.Logger, "the AtMost of a job", job.AtMost)
+	obj.Svc.Setup.CheckUnitTo(job.Logger, "StartWithin", job.StartWithin)
 	job.Logger = cmp.Or(job.Logger, obj.Svc.Log).With("name", l.Name())
 	p := &process{Job: job, svc: obj.Svc, lock: l, site: site, success: lastSuccess{changed: make(chan struct{}, 1)}}
 	if now := time.Now(); p.svc.WatchesJobs() {

@@ -79,6 +79,9 @@ func (l *Lock) newRequest(ctx context.Context, site hold.CallSite, opts []hold.O
 	if err != nil {
 		return request{}, err
 	}
+	if !o.Inner { // otherwise the call around it has checked them
+		l.svc.Setup.CheckOptions(&o)
+	}
 	scope, now := owner.ScopeOf(ctx), time.Now()
 	work := wait.WorkOf(ctx, now, o.Wait)
 	work.Until, work.Continues = earliest(work.Until, o.CallEnd), o.Continues

@@ -29,6 +29,9 @@ type Object struct {
 func New(s *core.Services, name string) *Object {
 	name = strings.Clone(name)
 	key, err := s.Key(name)
+	if err == nil {
+		s.Setup.CheckName(name, key)
+	}
 	return &Object{Svc: s, name: name, key: key, err: err}
 }
 

@@ -138,3 +138,26 @@ func TestShutdownWaitsForARunningHandler(t *testing.T) {
 		require.Equal(s, "order 1", other().Body.String())
 	})
 }
+
+func TestStoredTemporaryFailureIsLoggedOnce(t *testing.T) {
+	type response struct {
+		status    int
+		retryable func(int) bool
+		warnings  int
+	}
+	playEach(t, 1, map[string]response{
+		"429": {status: 429, warnings: 1}, "503": {status: 503, warnings: 1}, "504": {status: 504, warnings: 1},
+		"201": {status: 201}, "500": {status: 500},
+		"decided": {status: 503, retryable: func(int) bool { return false }},
+	}, func(s scene, want response) {
+		once := must(holdfasthttp.Idempotency(s.Connect(), holdfasthttp.IdempotencyConfig{Caller: anyCaller, Retryable: want.retryable, Log: s.logger()}))
+		handler := once(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(want.status) }))
+		for _, key := range []string{"1", "1", "2"} {
+			r, w := httptest.NewRequestWithContext(s.Ctx, http.MethodPost, "/orders", nil), httptest.NewRecorder()
+			r.Header.Set("Idempotency-Key", key)
+			handler.ServeHTTP(w, r)
+			require.Equal(s, want.status, w.Code)
+		}
+		require.Len(s, s.logged("Retryable"), want.warnings)
+	})
+}

@@ -9,7 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/testkit/permittest"
+	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
 const (
@@ -58,4 +60,8 @@ func number(s scene, query func(context.Context) (int64, error)) int {
 // records returns the keys of the clients' command records.
 func records(s scene) []string {
 	return slices.DeleteFunc(s.Servers[0].DB().Keys(), func(key string) bool { return !strings.Contains(key, "last:") })
+}
+
+func onePermit(c *holdfast.Client) *rsemaphore.Expirable {
+	return c.ExpirableSemaphore("a").WithLimit(1)
 }

@@ -1,7 +1,9 @@
 package holdfast_test
 
 import (
+	"fmt"
 	"log/slog"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -9,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -82,4 +85,42 @@ func TestReplicaTimeoutWithoutUnitIsLoggedAndDiagnosed(t *testing.T) {
 	require.ErrorIs(t, check.Err, holdfast.ErrNotReplicated)
 	require.Contains(t, check.Detail, "100ns")
 	require.Contains(t, check.Advice, "100*time.Millisecond")
+}
+
+func TestLeftoversInThePrefixAreDiagnosed(t *testing.T) {
+	t.Parallel()
+	for want, option := range map[string]holdfast.Option{
+		`prefix "app:\r" has a carriage return`: holdfast.WithPrefix("app:\r"),
+		`prefix "'app':" has quotes`:            holdfast.WithNameMapper(func(name string) string { return "'app':" + name }),
+		`has white space`:                       holdfast.WithNameMapper(func(name string) string { return name + ":app " }),
+	} {
+		client := clienttest.Connect(t, option, holdfast.WithLogger(slog.New(slog.DiscardHandler)))
+		require.NoError(t, client.Ping(t.Context()))
+		check := diagnose(t, client)["connection"]
+		require.Equal(t, holdfast.CheckWarning, check.Status)
+		require.Contains(t, check.Detail, want)
+	}
+}
+
+func TestSentinelThatRefusesTheSubscriptionIsReported(t *testing.T) {
+	t.Parallel()
+	sentinel := redistest.StartSentinel(t)
+	admin := sentinel.Server().Client(t)
+	require.NoError(t, admin.ACLSetUser(t.Context(), "watcher", "on", ">pa55word", "+sentinel", "+subscribe", "resetchannels", "&+switch-master").Err())
+	url := fmt.Sprintf("redis+sentinel://%s,127.0.0.1:%d?master=%s&sentinel_username=watcher&sentinel_password=pa55word",
+		sentinel.SentinelAddr(), redistest.ReservePort(t), sentinel.MasterName())
+	var log redistest.Diary
+	client := clienttest.Open(t, url, holdfast.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+
+	require.NoError(t, client.Ping(t.Context()))
+	redistest.Eventually(t, func() bool { return strings.Contains(log.String(), "ACL SETUSER watcher") }, "Ping logs the refusal")
+	check := diagnose(t, client)["rights"]
+	require.Equal(t, holdfast.CheckFailed, check.Status)
+	require.ErrorIs(t, check.Err, holdfast.ErrDenied)
+	require.NotContains(t, check.Err.Error()+log.String(), "pa55word")
+
+	rules := regexp.MustCompile(`ACL SETUSER watcher ([^,]*),`).FindStringSubmatch(check.Advice)
+	require.NotNil(t, rules, check.Advice)
+	require.NoError(t, admin.ACLSetUser(t.Context(), "watcher", strings.Fields(rules[1])...).Err())
+	require.Equal(t, holdfast.CheckOK, diagnose(t, client)["rights"].Status, "the sentinel that is down is no failure")
 }

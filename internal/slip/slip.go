@@ -1,0 +1,75 @@
+// Package slip recognizes values that are valid, but were probably not meant: a duration without its unit, and a string
+// with what a configuration file has left around it. Such a value stays accepted, and causes a warning.
+package slip
+
+import (
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+)
+
+// LacksUnit reports whether d looks like a number of milliseconds or seconds that was taken for nanoseconds: it is
+// below a millisecond, or it is a round time in one of those units. Short durations such as 50 ms are intended in tests, so the
+// size alone isn't enough.
+func LacksUnit(d time.Duration) bool {
+	const (
+		daySeconds = 86_400
+		minute     = 60_000 // these three are in milliseconds
+		hour       = 60 * minute
+		day        = 24 * hour
+	)
+	isMultiple := func(unit, most time.Duration) bool { return d%unit == 0 && d <= most }
+	switch {
+	case d < time.Millisecond:
+		return d > 0
+	case isMultiple(day/2, 366*day), isMultiple(hour, day), isMultiple(daySeconds, 366*daySeconds):
+		return true
+	}
+	return isMultiple(5*minute, day) && d%time.Millisecond != 0
+}
+
+// Cause returns what a configuration file has probably left in a prefix or a name, or "" if there is nothing. It also
+// looks at the parts between colons, because a key is often joined from several settings.
+func Cause(text string) string {
+	if !strings.ContainsFunc(text, mayBeLeftover) || isBinary(text) {
+		return ""
+	}
+	switch {
+	case strings.Contains(text, "\r"):
+		return "a carriage return, as from a file with CRLF line endings"
+	case strings.Contains(text, "\n"):
+		return "a line break, as at the end of a file"
+	case strings.ContainsAny(text, "\uFEFF\u200B"):
+		return "a byte order mark or a zero-width space"
+	case strings.Contains(text, " # "):
+		return "a comment, which not every reader of a .env file removes"
+	case strings.TrimSpace(text) != text:
+		return "white space at its start or end"
+	}
+	for rest, more := text, true; more; {
+		if beginsQuoted(rest) {
+			return "quotes, which not every reader of a .env file removes"
+		}
+		var part string
+		if part, rest, more = strings.Cut(rest, ":"); strings.TrimRightFunc(part, unicode.IsSpace) != part {
+			return "white space before a colon"
+		}
+	}
+	return ""
+}
+
+func mayBeLeftover(r rune) bool { return r <= ' ' || r > unicode.MaxASCII || r == '"' || r == '\'' }
+
+// isBinary reports whether text is data, such as the bytes of a UUID, in which any byte is intended.
+func isBinary(text string) bool {
+	return !utf8.ValidString(text) || strings.ContainsFunc(text, func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) })
+}
+
+func isQuote(r rune) bool { return strings.ContainsRune(`"'“”„‘’`, r) }
+
+// beginsQuoted reports whether text begins with a quote, and has a second one.
+func beginsQuoted(text string) bool {
+	first, size := utf8.DecodeRuneInString(text)
+	return isQuote(first) && strings.ContainsFunc(text[size:], isQuote)
+}
