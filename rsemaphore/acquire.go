@@ -118,6 +118,8 @@ type acquisition struct {
 
 	ids    []id      // the permits granted so far
 	sentAt time.Time // when the request for the first of them was sent
+	// askedUntil is the latest of their expiries in Redis, in ms.
+	askedUntil int64
 }
 
 func (e *Expirable) newAcquisition(opName string, wanted int, options hold.Options) *acquisition {
@@ -217,7 +219,7 @@ func (a *acquisition) acquireBatch(ctx context.Context, request wait.Request) er
 	if len(a.ids) == 0 {
 		a.sentAt = grant.SentAt
 	}
-	a.ids = append(a.ids, grant.IDs...)
+	a.ids, a.askedUntil = append(a.ids, grant.IDs...), grant.ServerTime+a.lease.Milliseconds()
 	return err
 }
 

@@ -2,6 +2,7 @@ package rsemaphore
 
 import (
 	"context"
+	"strconv"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -67,6 +68,10 @@ func (e *Expirable) Resume(ctx context.Context, handle string, opts ...Option) (
 		request := wait.Request{What: opResume, Class: wait.Class{Wanted: 1}, Wait: options.Wait, Acquirer: r}
 		grant, err := e.obj.Acquire(ctx, object.Caller{}, request)
 		a.ids, a.sentAt, storedExpiry = []id{r.to}, grant.SentAt, grant.Detail
+		a.askedUntil = grant.ServerTime + a.lease.Milliseconds()
+		if stored, err := strconv.ParseInt(storedExpiry, 10, 64); err == nil && stored < neverExpires { // it keeps a later expiry
+			a.askedUntil = max(a.askedUntil, stored)
+		}
 		finish(err == nil, err)
 		return err
 	}

@@ -22,13 +22,15 @@ const (
 	maxPerCall = 10_000
 	// maxPerCommand is the most permits in one command. Each blocks Redis for a few microseconds.
 	maxPerCommand = 100
+	// neverExpires is the expiry in Redis of a permit without a lease.
+	neverExpires = 922337203685477
 )
 
 var (
 	permitsScript = numbered.NewScript("permits",
 		wait.Script+script.Read(lua, "number.lua", "permits_expiry.lua", "expired.lua", "permits_acquire.lua", "permits_release.lua", "permits_settle.lua"),
 		script.Read(lua, "add.lua", "set.lua", "permits_counter.lua", "expire.lua", "delete.lua", "permits_default.lua",
-			"permits_missing.lua", "permits_extend.lua", "permits_resume.lua", "permits_set.lua"))
+			"permits_missing.lua", "permits_extend.lua", "permits_resume.lua", "permits_set.lua", "permits_abandon.lua"))
 	renewScript  = script.Load(lua, "permits_expiry.lua", "permits_renew.lua")
 	countsScript = script.Load(lua, "permits_look.lua")
 )
@@ -114,7 +116,8 @@ func (e *Expirable) Acquired(ctx context.Context) (int64, error) {
 }
 
 // Extend makes the lease of the permit with the given ID last at least d from now. It never shortens a
-// lease. A fixed lease is extended too, and the permit may have been acquired by any client.
+// lease. A fixed lease is extended too, and the permit may have been acquired by any client. If another client acquired it
+// with a fixed lease, that client's context still ends with its own lease, and its Shutdown leaves the extended permit.
 //
 // Errors:
 //   - ErrNotHeld: the permit is unknown or has expired. If id is malformed, the error also matches ErrInvalid.
@@ -137,8 +140,16 @@ func (e *Expirable) Extend(ctx context.Context, id string, d time.Duration) erro
 
 func (e *Expirable) extend(ctx context.Context, i id, d time.Duration) error {
 	op := numbered.Operation{Verb: "extend", Args: []any{string(i), d.Milliseconds(), e.channel}, Grants: true, Essential: true}
+	latest := time.Now().Add(e.obj.Svc.CommandTimeout) // at which the operation can run
 	reply, err := e.obj.MutateHeld(ctx, "extend a permit of", e.applyDefault(op))
-	switch g := e.lookup(i); {
+	g := e.lookup(i)
+	if ranAt := reply.ServerTime; g != nil && (err == nil || reply.MaybeRan) {
+		if ranAt == 0 {
+			ranAt, _ = e.obj.Svc.Runner.Clocks.At(e.obj.RedisKey(), latest) // known since the permit was acquired
+		}
+		g.noteAsked(ranAt + d.Milliseconds())
+	}
+	switch {
 	case err != nil:
 		return err
 	case reply.N == codeMissing && g == nil:
@@ -179,6 +190,7 @@ func (e *Expirable) LeaseOf(ctx context.Context, id string) (time.Duration, erro
 type counts struct {
 	free, used int64
 	ttl        time.Duration
+	expiry     int64 // in Redis, in ms; 0 if the permit is unknown
 }
 
 // readCounts runs permits_look.lua. argv is empty, or the ID of the permit whose TTL is wanted.
@@ -190,7 +202,7 @@ func (e *Expirable) readCounts(ctx context.Context, argv ...any) (n counts, err 
 		return n, err
 	}
 	fields, _ := reply.Val.([]any)
-	if len(fields) < 4 {
+	if len(fields) < 5 {
 		return n, fmt.Errorf("unexpected reply from permits_look.lua: %v", reply.Val)
 	}
 	text, _ := fields[0].(string)
@@ -198,6 +210,7 @@ func (e *Expirable) readCounts(ctx context.Context, argv ...any) (n counts, err 
 	n.used, _ = fields[2].(int64)
 	ttl, _ := fields[3].(int64)
 	n.ttl = time.Duration(ttl) * time.Millisecond
+	n.expiry, _ = fields[4].(int64)
 	if text != "" {
 		n.free, err = e.obj.ParseNumber(ctx, text)
 		n.free += expired

@@ -41,7 +41,7 @@ function operations.with_default(cmd, default, channel, name, ...)
   end
   discard(expired)
   local reply = cmd:run(name, ...)
-  if name == 'release' then
+  if name == 'release' or name == 'abandon' then
     discard(math.floor(reply / 2))
   elseif name == 'acquire' and type(reply) == 'number' and set and free + used ~= default then
     return string.format('%.0f:%.0f', reply, free + used)

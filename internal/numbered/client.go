@@ -112,6 +112,9 @@ type Reply struct {
 	Result
 	// SentAt is the time just before the first attempt that may have run. A lease counts from it.
 	SentAt time.Time
+	// ServerTime is the server's time in ms at which the operation ran, or a later time if the command was retried. It is
+	// valid if Result is.
+	ServerTime int64
 	// Err is why there is no result: ErrUnavailable, ErrDenied or ErrClosed. If Canceled is set, it is the
 	// error of the last attempt, or nil.
 	Err error

@@ -149,7 +149,7 @@ func (c *command) deliverResults(rec record, err error, roundTrip time.Duration)
 		switch result := rec.results[i]; {
 		case err != nil && p.Grants && result.grants():
 			c.queue.noteUnreplicated(c.seq)
-			reply := Reply{Result: result, SentAt: c.sentAt, Err: err, MaybeRan: true, Unreplicated: c.seq}
+			reply := Reply{Result: result, SentAt: c.sentAt, ServerTime: rec.now, Err: err, MaybeRan: true, Unreplicated: c.seq}
 			if p.OnUnreplicated != nil {
 				p.OnUnreplicated(reply)
 			}
@@ -158,7 +158,7 @@ func (c *command) deliverResults(rec record, err error, roundTrip time.Duration)
 			if p.RetriedWithin > 0 && !result.grants() {
 				c.queue.retryAt = time.Now().Add(min(p.RetriedWithin, c.queue.client.recordTTL) + idleGrace)
 			}
-			c.queue.finish(Reply{Result: result, SentAt: c.sentAt}, p)
+			c.queue.finish(Reply{Result: result, SentAt: c.sentAt, ServerTime: rec.now}, p)
 		case c.maybeRan && passed(c.sentAt, c.queue.client.recordTTL): // an earlier attempt's record may have expired
 			c.queue.finish(Reply{Err: script.ErrNoReply, MaybeRan: true}, p)
 		case result.Word == full:

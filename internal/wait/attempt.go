@@ -41,6 +41,7 @@ type Attempt struct {
 
 	waiters      []*waiter // those it was built for; its grants may go to others
 	sentAt       time.Time
+	serverTime   int64
 	result       Result
 	unreplicated uint64 // see numbered.Reply
 }
@@ -69,6 +70,8 @@ type Grant struct {
 	Index  int
 	// SentAt is when the command was sent. It is after the request joined its queue.
 	SentAt time.Time
+	// ServerTime is that of the reply. See numbered.Reply.
+	ServerTime int64
 }
 
 // ForeignKeyError carries a reply that says that the key holds something else. Each caller builds its own error from
@@ -80,7 +83,7 @@ func (*ForeignKeyError) Error() string { return "the key holds another kind of v
 // decode returns the result of the attempt.
 func (a *Attempt) decode(reply numbered.Reply) Result {
 	w, unusable := a.waiters[0], 0
-	a.Detail, a.unreplicated = reply.Detail, reply.Unreplicated
+	a.Detail, a.unreplicated, a.serverTime = reply.Detail, reply.Unreplicated, reply.ServerTime
 	switch {
 	case reply.Retry:
 		return Result{Retry: true}

@@ -138,7 +138,7 @@ func (q *queue) distributeLocked(at *Attempt, now time.Time) (used int) {
 		if w == nil {
 			break
 		}
-		w.grant = Grant{IDs: at.IDs[used*idsEach : (used+1)*idsEach], Detail: at.Detail, Index: used, SentAt: at.sentAt}
+		w.grant = Grant{IDs: at.IDs[used*idsEach : (used+1)*idsEach], Detail: at.Detail, Index: used, SentAt: at.sentAt, ServerTime: at.serverTime}
 		q.endLocked(w, nil)
 	}
 	return used

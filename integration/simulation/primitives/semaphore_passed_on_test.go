@@ -1,0 +1,90 @@
+package primitives
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
+	"github.com/holdfast-go/holdfast/rsemaphore"
+)
+
+func TestShutdownLeavesAPermitThatAnotherClientHasExtended(t *testing.T) {
+	leases := map[string]time.Duration{"shorter": 5 * time.Second, "the same": time.Minute}
+	playEach(t, 1, leases, func(s scene, d time.Duration) {
+		a, b := s.Connect(), onePermit(s.Connect())
+		p := must(onePermit(a).Acquire(s.Ctx, holdfast.Lease(d)))
+		require.NoError(s, b.Extend(s.Ctx, p.ID(), time.Minute))
+		require.NoError(s, a.Shutdown(s.Ctx))
+		require.Error(s, p.Context().Err())
+		require.ErrorIs(s, bubble.ErrOf(onePermit(s.Connect()).TryAcquire(s.Ctx)), holdfast.ErrNotAcquired)
+		require.NoError(s, b.Release(s.Ctx, p.ID()))
+	})
+}
+
+func TestShutdownReleasesAPermitThatOnlyItsClientHasExtended(t *testing.T) {
+	short := holdfast.Lease(10 * time.Second)
+	playEach(t, 1, map[string]func(scene, *faultproxy.Proxy, *rsemaphore.Expirable){
+		"not extended": func(s scene, _ *faultproxy.Proxy, sem *rsemaphore.Expirable) { must(sem.Acquire(s.Ctx, short)) },
+		"extended": func(s scene, _ *faultproxy.Proxy, sem *rsemaphore.Expirable) {
+			require.NoError(s, sem.Extend(s.Ctx, must(sem.Acquire(s.Ctx, short)).ID(), time.Hour))
+		},
+		"extended without a reply": func(s scene, proxy *faultproxy.Proxy, sem *rsemaphore.Expirable) {
+			p := must(sem.Acquire(s.Ctx, short))
+			proxy.Add(faultproxy.Rule{Match: naming("extend"), Times: 1, Do: faultproxy.Delay(time.Second)})
+			require.ErrorIs(s, sem.Extend(s.timeout(time.Second/2), p.ID(), time.Hour), holdfast.ErrUncertain)
+			time.Sleep(time.Second)
+			require.Greater(s, must(sem.LeaseOf(s.Ctx, p.ID())), time.Minute)
+		},
+		"resumed with a shorter lease": func(s scene, _ *faultproxy.Proxy, sem *rsemaphore.Expirable) {
+			must(sem.Resume(s.Ctx, must(must(onePermit(s.Connect()).Acquire(s.Ctx)).Detach()), short))
+		},
+		"renewed": func(s scene, _ *faultproxy.Proxy, sem *rsemaphore.Expirable) {
+			must(sem.Acquire(s.Ctx))
+			time.Sleep(time.Minute)
+		},
+	}, func(s scene, acquire func(scene, *faultproxy.Proxy, *rsemaphore.Expirable)) {
+		proxy, a := s.ConnectVia()
+		acquire(s, proxy, onePermit(a))
+		require.NoError(s, a.Shutdown(s.Ctx))
+		require.Zero(s, must(onePermit(s.Connect()).Acquired(s.Ctx)))
+	})
+}
+
+func TestShutdownTellsManyPermitsApart(t *testing.T) {
+	play(t, func(s scene) {
+		a, b := s.Connect(), s.Connect().ExpirableSemaphore("a")
+		permits := must(a.ExpirableSemaphore("a").WithDefault(250).AcquireN(s.Ctx, 250, holdfast.Lease(time.Minute)))
+		for i := 0; i < len(permits); i += 50 {
+			require.NoError(s, b.Extend(s.Ctx, permits[i].ID(), time.Hour))
+		}
+		require.NoError(s, a.Shutdown(s.Ctx))
+		require.EqualValues(s, 5, must(b.Acquired(s.Ctx)))
+		require.EqualValues(s, 245, must(b.Available(s.Ctx)))
+	})
+}
+
+func TestExpiryOfAPermitIsAnErrorUnlessAnotherClientHasExtendedIt(t *testing.T) {
+	playEach(t, 1, map[bool]bool{false: false, true: true}, func(s scene, isExtended bool) {
+		const fixed = 5 * time.Second
+		start, b := time.Now(), onePermit(s.Connect())
+		p := must(onePermit(s.client("a")).Acquire(s.Ctx, holdfast.Lease(fixed)))
+		level := "ERROR"
+		if isExtended {
+			require.NoError(s, b.Extend(s.Ctx, p.ID(), time.Minute))
+			level = "INFO"
+		}
+		require.ErrorIs(s, s.ended(p.Context()), holdfast.ErrLost)
+		require.InDelta(s, fixed-fixed/100, time.Since(start), float64(bubble.Moment))
+		time.Sleep(bubble.Moment)
+		require.Len(s, s.logged(p.ID()), 1)
+		require.Len(s, s.logged(fmt.Sprint("level=", level)), 1)
+
+		require.ErrorIs(s, p.Release(s.Ctx), holdfast.ErrLost)
+		require.Zero(s, must(b.Acquired(s.Ctx)), "Release still frees it")
+	})
+}

@@ -1,0 +1,56 @@
+package rsemaphore
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/numbered"
+)
+
+// Redisson's users acquire a permit with a fixed lease and pass its ID to another process, which extends it. The client
+// that acquired the permit can tell that only from its expiry in Redis: it is later than this client has ever asked for.
+
+// noteAsked records that this client has asked for the permit to last until a time of the server, in ms.
+func (g *grant) noteAsked(until int64) {
+	for known := g.askedUntil.Load(); known < until && !g.askedUntil.CompareAndSwap(known, until); {
+		known = g.askedUntil.Load()
+	}
+}
+
+func (g *grant) isFixed() bool { return g.lease.Renew == nil }
+
+// abandonOp returns the operation that releases the permits of one semaphore, except those that were passed on.
+func abandonOp(grants []*grant) numbered.Operation {
+	e := grants[0].sem
+	args := []any{e.channel}
+	for _, g := range grants {
+		var asked int64
+		if g.isFixed() {
+			asked = g.askedUntil.Load()
+		}
+		args = append(args, string(g.id), asked)
+	}
+	return e.passOn(e.applyDefault(numbered.Operation{Verb: "abandon", Args: args, OnCancel: numbered.Deliver}))
+}
+
+// logLoss logs that a permit has ended without a release. If its fixed lease has expired, one look at Redis decides the
+// level first.
+func (g *grant) logLoss(cause error) {
+	svc := g.sem.obj.Svc
+	logError := func() {
+		svc.Log.Error("holdfast: permit lost", "name", g.lease.Name, "permit", g.lease.Field, "why", cause)
+	}
+	look := func() {
+		if n, err := g.sem.readCounts(context.Background(), string(g.id)); err != nil || n.expiry <= g.askedUntil.Load() {
+			logError()
+			return
+		}
+		svc.Log.Info("holdfast: a permit's lease has ended here, and another client has extended it", "name", g.lease.Name, "permit", g.lease.Field)
+	}
+	hasExpired := g.isFixed() && !errors.Is(cause, errs.ErrHeldTooLong) && g.lease.Passed(time.Now())
+	if !hasExpired || !svc.HasLogger() || !svc.Tasks.Go(look) {
+		logError()
+	}
+}
