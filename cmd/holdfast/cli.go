@@ -43,7 +43,7 @@ type grammar struct {
 
 const about = `Distributed locks on Redis, for the command line.
 
-A lock is one Redis key in Redisson's layout, so Go, Java and shell scripts can share it. A name is the full key: if a service uses WithPrefix("app:") and locks order:1, the name here is app:order:1. With --prefix app: it can also be order:1.`
+A lock is one Redis key in Redisson's layout, so Go, Java and shell scripts can share it. A name is the full key: if a service uses WithPrefix("app:") and locks order:1, the name here is app:order:1. With --prefix app: it can also be order:1. If a name itself begins with the prefix, run holds both readings, and the other commands use the one that exists.`
 
 // commandPath returns the command that a parse error belongs to, such as "holdfast run".
 func commandPath(err error) string {
@@ -98,6 +98,7 @@ type program struct {
 	redisFlag      string
 	prefix         string
 	verbose        bool
+	diagnoses      bool // the output has the warnings about the set-up, so stderr needn't
 	args           []string
 }
 
@@ -155,12 +156,4 @@ func (p *program) redisURL() string {
 		return p.redisFlag
 	}
 	return p.env.get(urlVariable)
-}
-
-// logger returns the logger to pass to the library.
-func (p *program) logger() *slog.Logger {
-	if !p.verbose {
-		return slog.New(slog.DiscardHandler)
-	}
-	return slog.New(slog.NewTextHandler(p.stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
 }

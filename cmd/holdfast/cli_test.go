@@ -1,17 +1,18 @@
 package main
 
 import (
-	"bytes"
 	"io"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
 // inProcess calls Main directly. Use it for invocations that start no child process.
 func inProcess(env []string, args ...string) (code int, stdout, stderr string) {
-	var out, errs bytes.Buffer
+	var out, errs redistest.Diary
 	code = Main(args, strings.NewReader(""), &out, &errs, env)
 	return code, out.String(), errs.String()
 }

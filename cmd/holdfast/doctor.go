@@ -49,6 +49,7 @@ func (c *doctorCmd) Run(p *program) error {
 	case c.Replicas > 0:
 		opts = append(opts, holdfast.WithReplicas(c.Replicas, replicaTimeout))
 	}
+	p.diagnoses = true
 	return p.withClient(func(s *session) error {
 		checks, err := s.client.Diagnose(s.ctx)
 		if err != nil {

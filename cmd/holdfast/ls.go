@@ -27,7 +27,7 @@ type lsCmd struct {
 func (lsCmd) Help() string {
 	return `Lists locks, semaphores, latches, rate limiters and quotas, whether Go, Java or holdfast run created them. It uses SCAN and pipelines, so it does not block Redis. Each line is a snapshot of one name; the list as a whole is not a snapshot. If stderr is a terminal, it shows the progress of a long scan.
 
-Names are full keys: a service that uses WithPrefix("app:") matches app:*. Unprintable bytes are escaped, as in \xff. With --json, names are unsorted unless you pass --sort or --jobs.
+Without --prefix, names are full keys: a service that uses WithPrefix("app:") matches app:*. Unprintable bytes are escaped, as in \xff. With --json, names are unsorted unless you pass --sort or --jobs.
 
 Some kinds look the same in Redis. A fair lock without waiters is listed as a lock. A counter may be a semaphore, a latch or another program's integer.
 
@@ -54,7 +54,8 @@ Examples:
 
 // Run implements the command.
 func (c *lsCmd) Run(p *program) error {
-	c.Pattern = cmp.Or(p.withoutPrefix(c.Pattern), c.Pattern)
+	patterns := p.readingsOf(c.Pattern)
+	c.Pattern = patterns.usual
 	if c.Longer < 0 {
 		return usage("--longer-than must not be negative")
 	}
@@ -70,7 +71,7 @@ func (c *lsCmd) Run(p *program) error {
 		var firstErr error // the error of the first unreadable name
 		var reportsErr error
 		matched, unreadable, undecided := 0, 0, 0
-		for info, err := range p.locks(s, c.Pattern, c.streams() && isTerminal(p.stdout)) {
+		for info, err := range p.matches(s, patterns, c.streams() && isTerminal(p.stdout)) {
 			switch {
 			case err != nil && info.Name != "":
 				unreadable++
@@ -218,7 +219,7 @@ func (c *lsCmd) explainEmpty(p *program, s *session, matched, undecided int) str
 		return "no locks or other primitives in this Redis database"
 	}
 	nothing := fmt.Sprintf("no name matches '%s'", escape(c.Pattern))
-	if strings.ContainsAny(c.Pattern, `*?[\`) {
+	if strings.ContainsAny(c.Pattern, globCharacters) {
 		return nothing
 	}
 	longer := c.Pattern + "*"

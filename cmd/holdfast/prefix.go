@@ -9,9 +9,6 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// withoutPrefix removes the prefix from a name on the command line, so that a full key also works with --prefix.
-func (p *program) withoutPrefix(name string) string { return strings.TrimPrefix(name, p.prefix) }
-
 // prefixAdvice says what to check if a name isn't found.
 func (p *program) prefixAdvice() string {
 	if p.prefix == "" {

@@ -14,7 +14,7 @@ import (
 // the key's counts, or an error if it has no count. It never prints the key, which may be a secret.
 func (p *program) lookUp(s *session, name string, isKey bool) ([]holdfast.Info, error) {
 	if !isKey {
-		info, err := s.client.Inspect(s.ctx, p.withoutPrefix(name))
+		info, err := p.inspect(s, name)
 		return []holdfast.Info{info}, err
 	}
 	found, err := findRateLimits(s.ctx, s.client, name)

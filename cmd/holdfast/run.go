@@ -61,7 +61,6 @@ func (w *waitFlag) UnmarshalText(text []byte) error {
 
 // Run implements the command.
 func (c *runCmd) Run(p *program) error {
-	c.Name = p.withoutPrefix(c.Name)
 	cmd, err := c.prepare(p)
 	if err != nil {
 		return err
@@ -82,13 +81,14 @@ func (c *runCmd) Run(p *program) error {
 	case err != nil:
 		return err
 	}
+	usual, _ := holdfast.HoldOf(hold.Context(), p.readingsOf(c.Name).usual)
 	cmd.Env = p.env.with(map[string]string{
-		"HOLDFAST_NAME":  hold.Name(),
-		"HOLDFAST_OWNER": hold.Owner(),
+		"HOLDFAST_NAME":  usual.Name(),
+		"HOLDFAST_OWNER": usual.Owner(),
 		"HOLDFAST_OUTER": strings.Join(p.outerOwners(), " "),
-		"HOLDFAST_TOKEN": token(hold),
+		"HOLDFAST_TOKEN": token(usual),
 	})
-	err = c.supervise(p, cmd, hold, signals)
+	err = c.supervise(p, cmd, hold, usual.Owner(), signals)
 	return release(p, client, hold, err)
 }
 
@@ -135,20 +135,14 @@ func (c *runCmd) acquire(p *program, client *holdfast.Client, signals <-chan os.
 	if c.Lease != nil {
 		opts = append(opts, holdfast.Lease(*c.Lease))
 	}
-	lock := client.Lock(c.Name)
 	ctx, finish := interruptible(signals)
-	p.warnSelfDeadlock(ctx, client, c.Name)
+	r := p.readingsOf(c.Name)
+	p.warnSelfDeadlock(ctx, client, r)
 	stop := func() {}
 	if !c.Quiet && (c.Wait.forever || c.Wait.limit > 0) {
-		stop = p.showWait(client, c.Name)
+		stop = p.showWait(client, r)
 	}
-	var hold *holdfast.Hold
-	var err error
-	if c.Wait.forever {
-		hold, err = lock.Lock(ctx, opts...)
-	} else {
-		hold, err = lock.TryLock(ctx, append(opts, holdfast.Wait(c.Wait.limit))...)
-	}
+	hold, err := c.lockReadings(ctx, p, client, r, opts)
 	stop()
 	if sig := finish(); sig != nil {
 		if err == nil {
@@ -162,9 +156,37 @@ func (c *runCmd) acquire(p *program, client *holdfast.Client, signals <-chan os.
 	return hold, err
 }
 
+// lockReadings locks both readings of the name, because the holder that the user means may have either. It skips the added
+// reading if that is denied or isn't a lock.
+func (c *runCmd) lockReadings(ctx context.Context, p *program, client *holdfast.Client, r readings, opts []rlock.Option) (*holdfast.Hold, error) {
+	start := time.Now()
+	lock := func(l holdfast.Locker, limit time.Duration) (*holdfast.Hold, error) {
+		if c.Wait.forever {
+			return l.Lock(ctx, opts...)
+		}
+		return l.TryLock(ctx, append(opts, holdfast.Wait(limit))...)
+	}
+	usual := client.Lock(r.usual)
+	if r.added == "" {
+		return lock(usual, c.Wait.limit)
+	}
+	hold, err := lock(client.MultiLock(usual, client.Lock(r.added)), c.Wait.limit)
+	if !isUnusable(err) {
+		return hold, err
+	}
+	hold, err = lock(usual, (c.Wait.limit - time.Since(start)).Truncate(time.Millisecond))
+	if err != nil {
+		return nil, err
+	}
+	if added, err := client.Inspect(ctx, r.added); err == nil && added.Held() && added.IsLock() { // the warning is optional
+		p.warnf("%q is taken for a full key; the name %[1]q is another kind of lock (%s), which doesn't keep the command from starting", c.Name, summary(added))
+	}
+	return hold, nil
+}
+
 // supervise runs the command, forwards signals to it, and stops it if the lock is lost.
 // It always returns an exitError.
-func (c *runCmd) supervise(p *program, cmd *exec.Cmd, hold *holdfast.Hold, signals <-chan os.Signal) error {
+func (c *runCmd) supervise(p *program, cmd *exec.Cmd, hold *holdfast.Hold, owner string, signals <-chan os.Signal) error {
 	var printer sync.WaitGroup // a blocked stderr must not delay stopping the command
 	defer printer.Wait()
 	messages := make(chan string, 4) // at most four messages are sent
@@ -175,7 +197,7 @@ func (c *runCmd) supervise(p *program, cmd *exec.Cmd, hold *holdfast.Hold, signa
 		}
 	})
 	warn := func(line string) { messages <- line }
-	run, err := start(cmd, hold.Owner(), warn)
+	run, err := start(cmd, owner, warn)
 	if err != nil {
 		return startError(cmd.Path, err)
 	}

@@ -26,7 +26,7 @@ func (p *program) hasStatusLine() bool {
 
 // showWait shows a status line with the lock's holder and the start of the wait. stop erases it.
 // It writes nothing unless stderr is a terminal.
-func (p *program) showWait(client *holdfast.Client, name string) (stop func()) {
+func (p *program) showWait(client *holdfast.Client, r readings) (stop func()) {
 	if !p.hasStatusLine() {
 		return func() {}
 	}
@@ -40,6 +40,12 @@ func (p *program) showWait(client *holdfast.Client, name string) (stop func()) {
 			return
 		}
 		defer fmt.Fprint(p.stderr, eraseLine)
+		name := r.usual
+		if r.added != "" {
+			if added, err := client.Inspect(ctx, r.added); err == nil && added.Held() { // the watch reports an error
+				name = r.added
+			}
+		}
 		for info, err := range client.Watch(ctx, name) {
 			if ctx.Err() != nil {
 				return

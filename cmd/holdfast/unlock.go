@@ -17,9 +17,9 @@ type unlockCmd struct {
 
 // Help returns the text that kong prints below the summary.
 func (unlockCmd) Help() string {
-	return `Releases the lock NAME, whatever its kind and whoever holds it, wakes its waiters, and prints the removed holders. It does not ask for confirmation. NAME is the full key, including any prefix from WithPrefix.
+	return `Releases the lock NAME, whatever its kind and whoever holds it, wakes its waiters, and prints the removed holders. It does not ask for confirmation. If the service uses WithPrefix, pass --prefix or the full key.
 
-Make sure that the holder is dead first. A live holder notices only at its next lease renewal, and until then runs concurrently with the next holder.
+Make sure that the holder is dead first. A live holder notices only within a third of its client's lease, and until then runs concurrently with the next holder.
 
 If your ACL permissions allow releasing the lock but not inspecting it, the removed holders are not printed, and a fair lock's waiters notice the release only by polling.
 
@@ -33,15 +33,15 @@ Example:
 
 // Run implements the command.
 func (c *unlockCmd) Run(p *program) error {
-	c.Name = p.withoutPrefix(c.Name)
 	return p.withClient(func(s *session) error {
-		before, err := s.client.Inspect(s.ctx, c.Name)
+		before, err := p.inspect(s, c.Name)
 		if errors.Is(err, holdfast.ErrDenied) {
 			return c.unlockAnyKind(s, p)
 		}
 		if err != nil {
 			return err
 		}
+		c.Name = before.Name
 		if !before.IsLock() && before.Kind != holdfast.KindFree {
 			return usage("%q is not a lock (%s); nothing was changed", c.Name, summary(before))
 		}
@@ -74,13 +74,19 @@ type unlocked struct {
 	Before *holdfast.Info `json:"before"`
 }
 
-// unlockAnyKind releases the lock for a user who may not inspect it, by trying each kind in turn.
+// unlockAnyKind releases the lock for a user who may not inspect it, by trying each reading and kind in turn.
 // The ACL permissions for one kind of lock are then enough to release it.
 func (c *unlockCmd) unlockAnyKind(s *session, p *program) error {
-	rw := s.client.RWLock(c.Name)
+	var candidates []rlock.Locker
+	r := p.readingsOf(c.Name)
+	for _, name := range r.all() {
+		rw := s.client.RWLock(name)
+		candidates = append(candidates, s.client.Lock(name), rw.Write(), rw.Read())
+	}
+	c.Name = r.usual
 	opened, replied := false, false
 	var denied, invalid error
-	for _, l := range []rlock.Locker{s.client.Lock(c.Name), rw.Write(), rw.Read()} {
+	for _, l := range candidates {
 		var err error
 		opened, err = l.ForceUnlock(s.ctx)
 		replied = replied || err == nil
@@ -94,6 +100,7 @@ func (c *unlockCmd) unlockAnyKind(s *session, p *program) error {
 			return err
 		}
 		if opened {
+			c.Name = l.Name()
 			break
 		}
 	}

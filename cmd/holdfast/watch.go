@@ -36,8 +36,8 @@ type snapshot struct {
 
 // Run implements the command.
 func (c *watchCmd) Run(p *program) error {
-	c.Name = p.withoutPrefix(c.Name)
 	err := p.withClient(func(s *session) error {
+		c.Name = c.choose(p, s)
 		ctx, cancel := context.WithCancel(s.ctx)
 		snapshots, done := make(chan snapshot), make(chan struct{})
 		defer func() { cancel(); <-done }()
@@ -54,6 +54,20 @@ func (c *watchCmd) Run(p *program) error {
 		return c.follow(ctx, p, s, snapshots)
 	})
 	return endedByCtrlC(err)
+}
+
+// choose returns the reading of the argument to watch.
+func (c *watchCmd) choose(p *program, s *session) string {
+	r := p.readingsOf(c.Name)
+	if r.added == "" {
+		return r.usual
+	}
+	info, err := p.inspect(s, c.Name)
+	if err == nil && exists(info) { // the watch reports an error
+		return info.Name
+	}
+	p.warnf("%q is taken for a full key; to watch the name %[1]q, pass its full key %q without --prefix", c.Name, p.prefix+c.Name)
+	return r.usual
 }
 
 func (c *watchCmd) follow(ctx context.Context, p *program, s *session, snapshots <-chan snapshot) error {
