@@ -219,7 +219,7 @@ func (c *lsCmd) explainEmpty(p *program, s *session, matched, undecided int) str
 		return "no locks or other primitives in this Redis database"
 	}
 	nothing := fmt.Sprintf("no name matches '%s'", escape(c.Pattern))
-	if strings.ContainsAny(c.Pattern, globCharacters) {
+	if strings.ContainsAny(c.Pattern, `*?[\`) {
 		return nothing
 	}
 	longer := c.Pattern + "*"

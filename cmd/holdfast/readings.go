@@ -1,8 +1,9 @@
 package main
 
 import (
-	"iter"
+	"context"
 	"errors"
+	"iter"
 	"strings"
 
 	"github.com/holdfast-go/holdfast"
@@ -46,10 +47,12 @@ func (p *program) inspect(s *session, arg string) (holdfast.Info, error) {
 		return usual, addedErr
 	case addedErr != nil || !exists(added):
 		return usual, err
-	case err != nil || !exists(usual):
+	case err != nil || !exists(usual) || isAbsent(usual) && !isAbsent(added): // a token outlasts its holds
 		return added, nil
+	case isAbsent(added) && !isAbsent(usual):
+		return usual, nil
 	}
-	p.warnOfAdded(added)
+	p.warnf("%q is taken for a full key; the name %[1]q exists too, and needs its full key %q without --prefix", arg, added.Key)
 	return usual, nil
 }
 
@@ -67,21 +70,27 @@ func (p *program) matches(s *session, patterns readings, hidden bool) iter.Seq2[
 			if isEmpty {
 				continue
 			}
-			// Only a pattern that is a name is checked, because another scan may take minutes.
-			if pattern == patterns.usual && patterns.added != "" && !strings.ContainsAny(pattern, globCharacters) {
-				if added, err := s.client.Inspect(s.ctx, patterns.added); err == nil && exists(added) {
-					p.warnOfAdded(added)
-				}
+			if pattern == patterns.usual && patterns.added != "" {
+				p.warnOfAddedMatches(s, patterns.added)
 			}
 			return
 		}
 	}
 }
 
-const globCharacters = `*?[\`
-
-func (p *program) warnOfAdded(added holdfast.Info) {
-	p.warnf("%q is taken for a full key; the name %[1]q exists too, and needs its full key %q without --prefix", added.Name, added.Key)
+// warnOfAddedMatches warns if the added reading of a pattern matches a name too. A scan may take minutes, so it gives up early.
+func (p *program) warnOfAddedMatches(s *session, pattern string) {
+	if pattern == p.prefix+"*" { // the usual reading has listed every name
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, prefixSearchTime)
+	defer cancel()
+	for info, err := range s.client.Locks(ctx, pattern) {
+		if err == nil {
+			p.warnf("%q is taken for a pattern of full keys; it also matches names such as %q, which need the pattern %q without --prefix", pattern, info.Name, p.prefix+pattern)
+			return
+		}
+	}
 }
 
 // isUnusable reports whether an error concerns one reading, so that the other may still work.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -43,12 +44,31 @@ func TestRunSkipsAnAddedReadingThatItCannotLock(t *testing.T) {
 	require.NoError(t, rdb(t).ACLSetUser(t.Context(), "narrow", "on", ">pw", "+@all", "allchannels", "~a:job*", "~a:holdfast*").Err())
 	code, stdout, stderr = holdfastRun(t, "--redis", "redis://narrow:pw@"+redistest.For(t).Addr()+unhurried, "--prefix", "a:", "run", "a:job", "--", "echo", "ran")
 	require.Equal(t, []any{0, "ran\n", ""}, []any{code, stdout, stderr})
+}
 
-	_, err := clienttest.Connect(t).RWLock("a:a:rw").Write().Lock(t.Context())
+func TestRunWaitsForAnAddedReadingThatIsAReadWriteLock(t *testing.T) {
+	t.Parallel()
+	hold, err := clienttest.Connect(t).RWLock("a:a:rw").Read().Lock(t.Context())
 	require.NoError(t, err)
+	code, _, stderr := holdfastRun(t, "--prefix", "a:", "run", "a:rw", "--", "true")
+	require.Equal(t, exitBusy, code, stderr)
+	require.NoError(t, hold.Unlock(t.Context()))
 	code, _, stderr = holdfastRun(t, "--prefix", "a:", "run", "a:rw", "--", "true")
-	require.Zero(t, code)
-	require.Contains(t, stderr, "another kind of lock")
+	require.Zero(t, code, stderr)
+}
+
+func TestUnlockWithoutPermissionToInspectTriesBothReadings(t *testing.T) {
+	t.Parallel()
+	require.NoError(t, rdb(t).ACLSetUser(t.Context(), "blind", "on", ">pw", "+@all", "-type", "allchannels", "allkeys").Err())
+	unlock := func(name string) int {
+		code, _, _ := holdfastCall(t, "--redis", "redis://blind:pw@"+redistest.For(t).Addr()+unhurried, "--prefix", "a:", "unlock", "--force", name)
+		return code
+	}
+	require.NoError(t, rdb(t).Set(t.Context(), "a:sem", 5, 0).Err())
+	require.Equal(t, exitUsage, unlock("a:sem"), "the other reading is free, but that isn't the answer")
+	_, err := clienttest.Connect(t).Lock("a:a:job").Lock(t.Context())
+	require.NoError(t, err)
+	require.Zero(t, unlock("a:job"))
 }
 
 func TestSubcommandsUseTheReadingThatExists(t *testing.T) {
@@ -66,6 +86,7 @@ func TestSubcommandsUseTheReadingThatExists(t *testing.T) {
 	require.Empty(t, stderr)
 	stdout, _ = call("ls", "seats:sweep")
 	require.Contains(t, stdout, "seats:sweep")
+	require.NoError(t, service.FencedLock("sweep").Do(t.Context(), func(context.Context) error { return nil })) // it leaves a token
 	watch := startProgram(t, nil, "--prefix", "seats:", "watch", "--json", "seats:sweep")
 	require.Contains(t, watch.line(), added.Owner())
 	require.NoError(t, watch.cmd.Process.Kill())
@@ -73,7 +94,7 @@ func TestSubcommandsUseTheReadingThatExists(t *testing.T) {
 	usual, err := service.Lock("sweep").Lock(t.Context())
 	require.NoError(t, err)
 	_, stderr = call("ls", "seats:sweep")
-	require.Contains(t, stderr, "exists too")
+	require.Contains(t, stderr, "it also matches")
 	stdout, stderr = call("unlock", "--force", "seats:sweep")
 	require.Contains(t, stdout, usual.Owner())
 	require.Contains(t, stderr, `full key "seats:seats:sweep" without --prefix`)
@@ -91,6 +112,8 @@ func TestLeftoversOfAnEnvFileAreWarnedOf(t *testing.T) {
 	for want, args := range map[string][]string{
 		`the prefix "app:\r" has a carriage return`: {"--prefix", "app:\r", "run", "--quiet", "job", "--", "true"},
 		`the name "\"job\"" has quotes`:             {"run", "--quiet", `"job"`, "--", "true"},
+		`the name "\ufeffjob" has a byte order`:     {"run", "--quiet", "\uFEFFjob", "--", "true"},
+		`the name "job # nightly" has a comment`:    {"run", "--quiet", "job # nightly", "--", "true"},
 		`the prefix "app: " has white space`:        {"--prefix", "app: ", "unlock", "--force", "job"},
 	} {
 		_, _, stderr := holdfastRun(t, args...)

@@ -142,7 +142,7 @@ func (c *runCmd) acquire(p *program, client *holdfast.Client, signals <-chan os.
 	if !c.Quiet && (c.Wait.forever || c.Wait.limit > 0) {
 		stop = p.showWait(client, r)
 	}
-	hold, err := c.lockReadings(ctx, p, client, r, opts)
+	hold, err := c.lockReadings(ctx, client, r, opts)
 	stop()
 	if sig := finish(); sig != nil {
 		if err == nil {
@@ -158,7 +158,7 @@ func (c *runCmd) acquire(p *program, client *holdfast.Client, signals <-chan os.
 
 // lockReadings locks both readings of the name, because the holder that the user means may have either. It skips the added
 // reading if that is denied or isn't a lock.
-func (c *runCmd) lockReadings(ctx context.Context, p *program, client *holdfast.Client, r readings, opts []rlock.Option) (*holdfast.Hold, error) {
+func (c *runCmd) lockReadings(ctx context.Context, client *holdfast.Client, r readings, opts []rlock.Option) (*holdfast.Hold, error) {
 	start := time.Now()
 	lock := func(l holdfast.Locker, limit time.Duration) (*holdfast.Hold, error) {
 		if c.Wait.forever {
@@ -174,14 +174,13 @@ func (c *runCmd) lockReadings(ctx context.Context, p *program, client *holdfast.
 	if !isUnusable(err) {
 		return hold, err
 	}
-	hold, err = lock(usual, (c.Wait.limit - time.Since(start)).Truncate(time.Millisecond))
-	if err != nil {
-		return nil, err
+	left := (c.Wait.limit - time.Since(start)).Truncate(time.Millisecond)
+	// The added reading may be a read-write lock, or have been one a moment ago.
+	added, inspectErr := client.Inspect(ctx, r.added)
+	if inspectErr == nil && (added.Kind == holdfast.KindRWLock || added.Kind == holdfast.KindFree && errors.Is(err, holdfast.ErrInvalid)) {
+		return lock(client.MultiLock(usual, client.RWLock(r.added).Write()), left)
 	}
-	if added, err := client.Inspect(ctx, r.added); err == nil && added.Held() && added.IsLock() { // the warning is optional
-		p.warnf("%q is taken for a full key; the name %[1]q is another kind of lock (%s), which doesn't keep the command from starting", c.Name, summary(added))
-	}
-	return hold, nil
+	return lock(usual, left)
 }
 
 // supervise runs the command, forwards signals to it, and stops it if the lock is lost.

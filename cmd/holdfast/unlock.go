@@ -77,36 +77,17 @@ type unlocked struct {
 // unlockAnyKind releases the lock for a user who may not inspect it, by trying each reading and kind in turn.
 // The ACL permissions for one kind of lock are then enough to release it.
 func (c *unlockCmd) unlockAnyKind(s *session, p *program) error {
-	var candidates []rlock.Locker
 	r := p.readingsOf(c.Name)
-	for _, name := range r.all() {
-		rw := s.client.RWLock(name)
-		candidates = append(candidates, s.client.Lock(name), rw.Write(), rw.Read())
-	}
 	c.Name = r.usual
-	opened, replied := false, false
-	var denied, invalid error
-	for _, l := range candidates {
-		var err error
-		opened, err = l.ForceUnlock(s.ctx)
-		replied = replied || err == nil
-		switch {
-		case err == nil:
-		case errors.Is(err, holdfast.ErrDenied): // the user may have the permissions for another kind
-			denied = cmp.Or(denied, err)
-		case errors.Is(err, holdfast.ErrInvalid): // the lock is of another kind
-			invalid = cmp.Or(invalid, err)
-		default:
-			return err
-		}
-		if opened {
-			c.Name = l.Name()
-			break
+	opened, err := forceAnyKind(s, r.usual)
+	if !opened && r.added != "" && (err == nil || isUnusable(err)) {
+		if addedOpened, addedErr := forceAnyKind(s, r.added); addedOpened || addedErr != nil && !isUnusable(addedErr) {
+			c.Name, opened, err = r.added, addedOpened, addedErr
 		}
 	}
 	switch {
-	case !replied:
-		return cmp.Or(denied, invalid)
+	case err != nil:
+		return err
 	case c.JSON:
 		return c.result(opened, writeJSON(p.stdout, unlocked{Opened: opened}))
 	case opened:
@@ -114,6 +95,31 @@ func (c *unlockCmd) unlockAnyKind(s *session, p *program) error {
 		return err
 	}
 	return c.result(false, nil)
+}
+
+// forceAnyKind tries each kind of lock on a name. It returns an error unless Redis has answered for one of them.
+func forceAnyKind(s *session, name string) (bool, error) {
+	rw := s.client.RWLock(name)
+	replied := false
+	var denied, invalid error
+	for _, l := range []rlock.Locker{s.client.Lock(name), rw.Write(), rw.Read()} {
+		switch opened, err := l.ForceUnlock(s.ctx); {
+		case opened:
+			return true, nil
+		case err == nil:
+			replied = true
+		case errors.Is(err, holdfast.ErrDenied): // the user may have the permissions for another kind
+			denied = cmp.Or(denied, err)
+		case errors.Is(err, holdfast.ErrInvalid): // the lock is of another kind
+			invalid = cmp.Or(invalid, err)
+		default:
+			return false, err
+		}
+	}
+	if replied {
+		return false, nil
+	}
+	return false, cmp.Or(denied, invalid)
 }
 
 // result returns the command's result after Redis has replied. err is the error from writing the output.
