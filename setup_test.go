@@ -104,9 +104,15 @@ func TestLeftoversInThePrefixAreDiagnosed(t *testing.T) {
 
 func TestSentinelThatRefusesTheSubscriptionIsReported(t *testing.T) {
 	t.Parallel()
+	t.Run("a channel", func(t *testing.T) { testRefusedSubscription(t, "+subscribe", "resetchannels", "&+switch-master") })
+	t.Run("the command", func(t *testing.T) { testRefusedSubscription(t, "allchannels") })
+}
+
+func testRefusedSubscription(t *testing.T, given ...string) {
+	t.Parallel()
 	sentinel := redistest.StartSentinel(t)
 	admin := sentinel.Server().Client(t)
-	require.NoError(t, admin.ACLSetUser(t.Context(), "watcher", "on", ">pa55word", "+sentinel", "+subscribe", "resetchannels", "&+switch-master").Err())
+	require.NoError(t, admin.ACLSetUser(t.Context(), "watcher", append(given, "on", ">pa55word", "+sentinel")...).Err())
 	url := fmt.Sprintf("redis+sentinel://%s,127.0.0.1:%d?master=%s&sentinel_username=watcher&sentinel_password=pa55word",
 		sentinel.SentinelAddr(), redistest.ReservePort(t), sentinel.MasterName())
 	var log redistest.Diary

@@ -16,8 +16,8 @@ import (
 // were any holders. When it returns, the holders' contexts are canceled with the cause holdfast.ErrLost. The lock or
 // the permits are free again, and a semaphore keeps its size.
 //
-// Holders whose client was not created by [Server.Client] notice only at their next renewal. For such holders, name
-// must be the full key in Redis.
+// Holders whose client was not created by [Server.Client] notice only within a third of their lease. For such holders,
+// name must be the full key in Redis.
 func (s *Server) Lose(ctx context.Context, name string) (bool, error) {
 	s.mu.Lock()
 	clients := slices.Clone(s.clients)

@@ -31,6 +31,7 @@ type compositeHold struct {
 	ctx     context.Context //nolint:containedctx // the hold's context
 	place   holdPlace       // in composite.holds
 
+	isWatched        atomic.Bool // it has a fixed lease, and its context was requested
 	ending           atomic.Bool // a caller has begun to release or detach it
 	releaseScheduled atomic.Bool // releaseExpired has scheduled its release
 
@@ -63,6 +64,16 @@ func (g *compositeHold) Name() string { return g.composite.name }
 
 // Context implements hold.Impl.
 func (g *compositeHold) Context() context.Context {
+	if g.fixedLease && !g.isWatched.Swap(true) {
+		for _, h := range g.snapshot() {
+			h.Context() // starts its checks
+		}
+	}
+	return g.InnerContext()
+}
+
+// InnerContext implements hold.Impl.
+func (g *compositeHold) InnerContext() context.Context {
 	g.ctxOnce.Do(func() {
 		g.ctx = g.newContext()
 		g.composite.holds.setInnerScope(g, owner.ScopeOf(g.ctx))
@@ -121,7 +132,7 @@ func (g *compositeHold) allMembersEnded() bool { return !slices.ContainsFunc(g.s
 
 // leaseExpired reports whether g has a fixed lease that has expired.
 func (g *compositeHold) leaseExpired() bool {
-	return g.fixedLease && errors.As(context.Cause(g.Context()), new(*watchdog.RanOutError))
+	return g.fixedLease && errors.As(context.Cause(g.InnerContext()), new(*watchdog.RanOutError))
 }
 
 // remainingMargin returns the longest remaining safety margin among the members whose fixed lease has expired.

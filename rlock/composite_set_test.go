@@ -41,7 +41,7 @@ type sharedHold struct {
 
 func (h *sharedHold) Scope() *owner.Scope { return h.scope }
 
-func (h *sharedHold) Context() context.Context {
+func (h *sharedHold) InnerContext() context.Context {
 	h.lock.examined++
 	return h.ctx
 }
@@ -118,3 +118,5 @@ func TestCompositeUnlocksDeepHoldsInReverseOrder(t *testing.T) {
 		}
 	}
 }
+
+func (h *sharedHold) Context() context.Context { return h.InnerContext() }

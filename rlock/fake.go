@@ -45,6 +45,8 @@ func (f *fakeHold) Context() context.Context { return f.ctx }
 func (f *fakeHold) Owner() string            { return "fake:0:1" }
 func (f *fakeHold) Token() int64             { return f.token }
 
+func (f *fakeHold) InnerContext() context.Context { return f.ctx }
+
 func (f *fakeHold) ExpiresAt() time.Time {
 	if f.EndedError() != nil {
 		return time.Time{}

@@ -57,6 +57,8 @@ func (h *Hold) Name() string { return h.state().Name() }
 // the lock. The lock stays held and renewed until Unlock.
 func (h *Hold) Context() context.Context { return h.state().Context() }
 
+func (h *Hold) innerContext() context.Context { return h.state().InnerContext() }
+
 // Owner returns the holder ID, which has the form <client id>:<owner id>:<number>. It is the field
 // name in the lock's hash in Redis; for a write lock, that field has the suffix ":write". For a
 // MultiLock or QuorumLock, Owner returns the holder ID of the first member.

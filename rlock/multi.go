@@ -170,7 +170,7 @@ func (l *MultiLock) acquire(c compositeCall) (_ *Hold, err error) {
 		a := &multiAttempt{call: c, members: l.members, holds: make([]*Hold, len(l.members))}
 		failed, err = a.round(failed)
 		if err == nil {
-			g := &compositeHold{composite: &l.composite, members: a.holds, parentCtx: ctx, newContext: a.last.Context, fixedLease: c.opts.LeaseSet}
+			g := &compositeHold{composite: &l.composite, members: a.holds, parentCtx: ctx, newContext: a.last.innerContext, fixedLease: c.opts.LeaseSet}
 			return l.register(g, c.opts), nil
 		}
 		if c.opts.LeaseSet && errors.Is(err, errs.ErrLost) {
@@ -235,8 +235,8 @@ func (a *multiAttempt) acquireMembers(first int) (failed int, err error) {
 			continue
 		}
 		if err := a.try(i, i > first); err != nil {
-			if a.last != nil && a.call.ctx.Err() == nil && a.last.Context().Err() != nil {
-				return -1, context.Cause(a.last.Context())
+			if a.last != nil && a.call.ctx.Err() == nil && a.last.innerContext().Err() != nil {
+				return -1, context.Cause(a.last.innerContext())
 			}
 			return i, err
 		}
@@ -246,7 +246,7 @@ func (a *multiAttempt) acquireMembers(first int) (failed int, err error) {
 	}
 	for _, h := range a.holds {
 		if !isAlive(h) {
-			return -1, cmp.Or(context.Cause(h.Context()), errs.ErrLost)
+			return -1, cmp.Or(context.Cause(h.innerContext()), errs.ErrLost)
 		}
 	}
 	return -1, nil
@@ -317,9 +317,9 @@ func nestedContext(ctx context.Context, h *Hold) context.Context {
 		return ctx
 	}
 	if t := owner.From(ctx); t != nil {
-		return owner.WithInner(h.Context(), t)
+		return owner.WithInner(h.innerContext(), t)
 	}
-	return h.Context()
+	return h.innerContext()
 }
 
 // alignLeases extends the fixed leases of earlier members to the expiry of the last one, so that the

@@ -125,3 +125,5 @@ func TestMultiLockBackoffGrowsWithTimeHeld(t *testing.T) {
 	require.GreaterOrEqual(t, some.backoff().First, 2*roundTrip)
 	require.Equal(t, maxMultiBackoff, hour.backoff().Max)
 }
+
+func (h *distantHold) InnerContext() context.Context { return h.ctx }

@@ -44,11 +44,11 @@ func (t terms) apply(ctx context.Context, h *Hold) error {
 // join makes a late grant a member of the hold, and reports whether it did.
 func (r *round) join(ctx context.Context, req *request, h *Hold) bool {
 	g := r.hold
-	memberCtx := h.Context()
+	memberCtx := h.innerContext()
 	var applied terms
 	for {
 		for _, m := range g.snapshot() {
-			_ = m.Context().Err() // ends a member whose lease has expired by the wall clock only
+			_ = m.innerContext().Err() // ends a member whose lease has expired by the wall clock only
 		}
 		g.mu.Lock()
 		wanted, onEnd := g.terms, r.onMemberEnd
@@ -62,6 +62,9 @@ func (r *round) join(ctx context.Context, req *request, h *Hold) bool {
 		}
 		g.mu.Unlock()
 		if joins {
+			if g.isWatched.Load() {
+				h.Context() // starts its checks
+			}
 			r.watch(memberCtx, onEnd)
 			return true
 		}
@@ -80,7 +83,7 @@ func (r *round) watch(member context.Context, onEnd func()) {
 	case g.fixedLease || owner.From(g.parentCtx) != nil:
 		// Such a hold can end without Unlock, and its context must then release the late members.
 		// Don't create the context for other holds: that would prevent leak detection.
-		g.Context()
+		g.InnerContext()
 	}
 }
 
@@ -136,9 +139,9 @@ func (r *round) newContext() context.Context {
 	g := r.hold
 	scope := &owner.Scope{}
 	for _, h := range g.snapshot() {
-		scope.Holds = append(scope.Holds, owner.ScopeOf(h.Context()).Holds...)
+		scope.Holds = append(scope.Holds, owner.ScopeOf(h.innerContext()).Holds...)
 	}
-	parent := lease.WithHookValues(g.parentCtx, g.snapshot()[0].Context()) // such as the member's span
+	parent := lease.WithHookValues(g.parentCtx, g.snapshot()[0].innerContext()) // such as the member's span
 	if len(r.pending) > 0 {
 		scope.Holds = append(scope.Holds, &r.lateHolds)
 		pending := slices.DeleteFunc(slices.Concat(pendingIn(parent), r.pending), (*request).isDone)
@@ -153,7 +156,7 @@ func (r *round) newContext() context.Context {
 	r.onMemberEnd = onEnd
 	g.mu.Unlock()
 	for _, h := range g.snapshot() {
-		context.AfterFunc(h.Context(), onEnd)
+		context.AfterFunc(h.innerContext(), onEnd)
 	}
 	return ctx
 }
@@ -168,7 +171,7 @@ func (r *round) cause() error {
 	var lost []error
 	var other error
 	for _, h := range members {
-		if cause := context.Cause(h.Context()); errors.Is(cause, errs.ErrLost) {
+		if cause := context.Cause(h.innerContext()); errors.Is(cause, errs.ErrLost) {
 			lost = append(lost, cause)
 		} else {
 			other = cmp.Or(other, cause)

@@ -4,7 +4,7 @@
 -- ARGV[1]    lease   milliseconds; 0 only checks, and writes nothing
 -- ARGV[i+1]  holder  the holder ID that should hold KEYS[i]
 --
--- Returns  for each lock  1  held, for at least lease ms from now
+-- Returns  for each lock  1  held, and unless it only checks, for at least lease ms from now
 --                         0  not held by that holder; nothing was written
 -- Writes   the expiry of KEYS[i], which is never shortened      Publishes  nothing
 -- Repeat   safe: it is idempotent. A delayed duplicate can only add one lease to a lock that the

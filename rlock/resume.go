@@ -99,6 +99,6 @@ func ResumeMulti(ctx context.Context, svc *core.Services, handle string, resume 
 		releaseErr := errors.Join(releaseAll(ctx, g.members)...)
 		return nil, errors.Join(fmt.Errorf("holdfast: resume %s: %w", errs.Quote(name), lost), releaseErr)
 	}
-	g.newContext = last.Context
+	g.newContext = last.innerContext
 	return l.register(g, o), nil
 }

@@ -30,7 +30,11 @@ func (x tokenExpiry) kind() *lock.Kind {
 		k.ForceRelease = x.after(k.ForceRelease, forceWithTokenScript)
 		k.Transfer = x.after(k.Transfer, transferWithTokenScript)
 		k.Renewal = &lease.Renewal{Call: func(locks, fields []string, d time.Duration) script.Call {
-			return fencedKind.Renewal.Call(locks, fields, d).Extended(renewWithTokenScript, x.args(locks...)...)
+			call := fencedKind.Renewal.Call(locks, fields, d)
+			if d == lease.CheckOnly {
+				return call
+			}
+			return call.Extended(renewWithTokenScript, x.args(locks...)...)
 		}}
 		shared, _ = expiringKinds.LoadOrStore(x, &k)
 	}

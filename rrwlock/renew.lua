@@ -4,7 +4,7 @@
 -- ARGV[1]    lease   milliseconds; 0 only checks, and writes nothing
 -- ARGV[i+1]  holder  the ID under which the client should hold KEYS[i]
 --
--- Returns  for each  1  held for at least lease more
+-- Returns  for each  1  held, and unless it only checks, for at least lease more
 --                    0  not held; nothing was written
 -- Writes   the expiry of KEYS[i] and of the key of the client's read holds; neither is ever
 --          shortened      Publishes  nothing

@@ -3,6 +3,7 @@ package rsemaphore
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -39,18 +40,23 @@ func abandonOp(grants []*grant) numbered.Operation {
 // level first.
 func (g *grant) logLoss(cause error) {
 	svc := g.sem.obj.Svc
-	logError := func() {
-		svc.Log.Error("holdfast: permit lost", "name", g.lease.Name, "permit", g.lease.Field, "why", cause)
+	logAt := func(level slog.Level) {
+		svc.Log.Log(context.Background(), level, "holdfast: permit lost", "name", g.lease.Name, "permit", g.lease.Field, "why", cause)
 	}
 	look := func() {
-		if n, err := g.sem.readCounts(context.Background(), string(g.id)); err != nil || n.expiry <= g.askedUntil.Load() {
-			logError()
-			return
+		switch n, err := g.sem.readCounts(context.Background(), string(g.id)); {
+		case errors.Is(err, errs.ErrClosed): // the permit may well be held
+			logAt(slog.LevelWarn)
+		case err != nil || n.expiry <= g.askedUntil.Load():
+			logAt(slog.LevelError)
+		default:
+			svc.Log.Info("holdfast: a permit's lease has ended here, and another client has extended it", "name", g.lease.Name, "permit", g.lease.Field)
 		}
-		svc.Log.Info("holdfast: a permit's lease has ended here, and another client has extended it", "name", g.lease.Name, "permit", g.lease.Field)
 	}
 	hasExpired := g.isFixed() && !errors.Is(cause, errs.ErrHeldTooLong) && g.lease.Passed(time.Now())
-	if !hasExpired || !svc.HasLogger() || !svc.Tasks.Go(look) {
-		logError()
+	if !hasExpired || !svc.HasLogger() {
+		logAt(slog.LevelError)
+	} else if !svc.Tasks.Go(look) {
+		logAt(slog.LevelWarn)
 	}
 }

@@ -104,9 +104,13 @@ func checkSubscriptions(all []sentinelAnswer) []Check {
 	if quoted := strconv.Quote(user); quoted[1:len(quoted)-1] != user {
 		user = quoted
 	}
-	return []Check{problem(Rights, Failed, err, fmt.Sprintf(
-		"on every sentinel, run ACL SETUSER %s &%s +subscribe +ping, add that to its configuration, and restart the clients",
-		user, strings.Join(failoverChannels, " &")))}
+	grant := "ACL SETUSER " + user + " +subscribe +ping"
+	if channels := "&" + strings.Join(failoverChannels, " &"); strings.Contains(refusing[0].refusal.Error(), "channel") {
+		grant += " " + channels
+	} else { // Redis refuses to add a channel to a user that has all channels
+		grant += ", with " + channels + " unless the user has all channels"
+	}
+	return []Check{problem(Rights, Failed, err, "on every sentinel, run "+grant+", add that to its configuration, and restart the clients")}
 }
 
 // checkAgreement fails if the sentinels name different primaries. A client believes the first sentinel that answers, so the

@@ -12,6 +12,8 @@ import (
 type Impl interface {
 	Name() string
 	Context() context.Context
+	// InnerContext is Context for a multi lock or a quorum around the hold. It doesn't start the checks of a fixed lease.
+	InnerContext() context.Context
 	Owner() string
 	Token() int64
 	ExpiresAt() time.Time

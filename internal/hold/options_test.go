@@ -24,6 +24,8 @@ func TestForMemberHandlesEveryField(t *testing.T) {
 		UseBy:           time.Now(),
 		CallEnd:         time.Unix(1, 0),
 		Continues:       true,
+		GivenLease:      time.Minute,
+		GivenMinHold:    time.Hour,
 	}
 	member := Options{
 		Lease:           time.Minute,

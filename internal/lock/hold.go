@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/core"
@@ -24,6 +25,8 @@ type Hold struct {
 	parent context.Context //nolint:containedctx // the hold's context derives from it
 	once   sync.Once       // creates ctx, which many holds never need
 	ctx    *lease.Context
+
+	isWatched atomic.Bool // it has a fixed lease, and its context was requested
 }
 
 var _ hold.Impl = (*Hold)(nil)
@@ -81,6 +84,18 @@ func (h *Hold) EndedError() error {
 
 // Context implements hold.Impl.
 func (h *Hold) Context() context.Context {
+	if g, e := h.grant, h.grant.entry; !g.lease.isRenewed() && !h.isWatched.Swap(true) {
+		e.lock()
+		if g.isLive() {
+			e.startCheckLocked()
+		}
+		e.unlock()
+	}
+	return h.InnerContext()
+}
+
+// InnerContext implements hold.Impl.
+func (h *Hold) InnerContext() context.Context {
 	h.once.Do(func() {
 		g, e := h.grant, h.grant.entry
 		scope := &owner.Scope{Holds: []owner.Hold{g}}
@@ -89,9 +104,6 @@ func (h *Hold) Context() context.Context {
 		e.lock()
 		defer e.unlock()
 		g.cancel = h.ctx.End
-		if g.isLive() && !g.lease.isRenewed() {
-			e.startCheckLocked()
-		}
 		if !g.isLive() || g.stopRequested {
 			e.cancelContextLocked(g, cmp.Or(g.cause, errs.ErrClosed))
 		}

@@ -23,6 +23,8 @@ func LacksUnit(d time.Duration) bool {
 	switch {
 	case d < time.Millisecond:
 		return d > 0
+	case d%(100*time.Millisecond) == 0:
+		return false
 	case isMultiple(day/2, 366*day), isMultiple(hour, day), isMultiple(daySeconds, 366*daySeconds):
 		return true
 	}

@@ -24,7 +24,7 @@ func TestIntendedDurationsHaveTheirUnit(t *testing.T) {
 	for d := 5 * time.Millisecond; d < time.Second; d += 5 * time.Millisecond {
 		assert.False(t, LacksUnit(d), "%v", d)
 	}
-	for d := 100 * time.Millisecond; d < 5*time.Second; d += 100 * time.Millisecond {
+	for d := 100 * time.Millisecond; d < time.Minute; d += 100 * time.Millisecond {
 		assert.False(t, LacksUnit(d), "%v", d)
 	}
 }

@@ -32,8 +32,8 @@
 // # Data loss
 //
 // No clock reveals that a server restarted empty, that a failover dropped unreplicated writes, or that a key was
-// deleted or evicted. A holder finds out at its next renewal, or at the deadline of a fixed lease. Another client may
-// acquire the lock until then. An event that loses data therefore opens a window:
+// deleted or evicted. A holder finds out at its next renewal or check, or else at the deadline of its lease. Another
+// client may acquire the lock until then. An event that loses data therefore opens a window:
 //
 //   - It opens when the event starts: the old master is killed, paused or partitioned, the DEL runs, or memory runs
 //     short.

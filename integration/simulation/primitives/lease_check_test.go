@@ -62,6 +62,20 @@ func TestFixedLeaseOfAQuorumLearnsOfItsLoss(t *testing.T) {
 	})
 }
 
+func TestLateMemberOfAQuorumIsCheckedOnlyIfTheOthersAre(t *testing.T) {
+	playEach(t, 3, map[bool]bool{false: false, true: true}, func(s scene, isWatched bool) {
+		checks := record(s, "renew.lua")
+		far, near := s.Client(s.Dial(0, 25*bubble.RoundTrip)), s.Process(bubble.RoundTrip)
+		h := s.must(rlock.Quorum(far.Lock("a"), near[1].Lock("a"), near[2].Lock("a")).TryLock(s.Ctx, forAnHour))
+		if isWatched {
+			h.Context()
+		}
+		time.Sleep(time.Minute)
+		require.Len(s, s.holders("a"), 1)
+		require.Equal(s, isWatched, len(checks()) > 0)
+	})
+}
+
 func TestLostFixedLeaseStopsBlockingLocalCalls(t *testing.T) {
 	t.Parallel()
 	playAs(t, "refused", func(s scene) {
@@ -128,12 +142,14 @@ func TestChecksCostOnlyWhatIsNeeded(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.Empty(s, checks())
 	})
-	playAs(t, "a cooldown", func(s scene) {
-		checks := record(s, "renew.lua")
-		s.must(s.Connect().Lock("a").TryLock(s.Ctx, forAnHour))
-		time.Sleep(2 * time.Hour)
-		require.Empty(s, checks())
-	})
+	for name, kind := range checkedKinds {
+		playAs(t, "a cooldown, "+name, func(s scene) {
+			checks := record(s, "renew.lua")
+			s.must(kind(s.Connect()).TryLock(s.Ctx, forAnHour))
+			time.Sleep(2 * time.Hour)
+			require.Empty(s, checks())
+		})
+	}
 	playAs(t, "a permit", func(s scene) {
 		checks := record(s, "permits_renew.lua")
 		ctx := must(s.Connect().ExpirableSemaphore("a").WithLimit(1).Acquire(s.Ctx, forAnHour)).Context()
