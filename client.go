@@ -296,7 +296,7 @@ func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option
 // as long as Redis keeps replying.) Canceling ctx ends the wait early. In either case Shutdown then closes the client
 // as [Client.Close] does, but returns at most 200 ms after ctx has ended.
 //
-// A permit with a fixed lease stays acquired if another client has extended it by its ID.
+// A permit with a fixed lease stays acquired if another client has extended it by its ID, beyond this client's lease.
 //
 // Locks and expirable permits that were not released by then are left to expire, and the error names them. The permits
 // of a plain semaphore have no lease. If their release is still unconfirmed, it is abandoned, and the permits may leak.

@@ -96,8 +96,8 @@ func (d diagnosis) exitCode(strict bool) int {
 func (d diagnosis) write(w io.Writer) error {
 	checks, advice := newTable(w), newTable(w, "CHECK", "WHAT TO DO")
 	for _, c := range d.Checks {
-		// A detail can have text from the server. Its quotes are harmless.
-		checks.row(string(c.Status), string(c.Name), strings.ReplaceAll(escape(c.Detail), `\"`, `"`))
+		// A detail can have text from the server. Its quotes and backslashes are harmless.
+		checks.row(string(c.Status), string(c.Name), strings.NewReplacer(`\"`, `"`, `\\`, `\`).Replace(escape(c.Detail)))
 	}
 	err := checks.flush()
 	for _, c := range d.Checks {

@@ -47,7 +47,7 @@ func (c *inspectCmd) Run(p *program) error {
 		}
 		if isAbsent(found[0]) && !c.JSON { // a script may poll, and the searches scan the database
 			defer p.suggestKey(s, c.Name)
-			defer p.explainAbsent(s, found[0])
+			defer p.explainAbsent(s, c.Name, found[0])
 		}
 		for n, info := range found {
 			if c.JSON {

@@ -21,6 +21,8 @@ type lsCmd struct {
 	Sort    lsOrder        `placeholder:"name|age|time|waiting" help:"Sort by name (default), by age (oldest first), by remaining lease (longest first), or by waiters (most first)."`
 	JSON    bool           `name:"json" help:"Print one JSON object per line."`
 	Pattern string         `arg:"" type:"name" optional:"" default:"*" help:"Redis glob pattern, such as h*llo, h?llo or h[ae]llo. Default: all names."`
+
+	patterns readings // of the argument; Pattern becomes the usual one
 }
 
 // Help returns the text that kong prints below the summary.
@@ -54,8 +56,8 @@ Examples:
 
 // Run implements the command.
 func (c *lsCmd) Run(p *program) error {
-	patterns := p.readingsOf(c.Pattern)
-	c.Pattern = patterns.usual
+	c.patterns = p.readingsOf(c.Pattern)
+	c.Pattern = c.patterns.usual
 	if c.Longer < 0 {
 		return usage("--longer-than must not be negative")
 	}
@@ -71,7 +73,7 @@ func (c *lsCmd) Run(p *program) error {
 		var firstErr error // the error of the first unreadable name
 		var reportsErr error
 		matched, unreadable, undecided := 0, 0, 0
-		for info, err := range p.matches(s, patterns, c.streams() && isTerminal(p.stdout)) {
+		for info, err := range p.matches(s, c.patterns, c.streams() && isTerminal(p.stdout)) {
 			switch {
 			case err != nil && info.Name != "":
 				unreadable++
@@ -218,7 +220,7 @@ func (c *lsCmd) explainEmpty(p *program, s *session, matched, undecided int) str
 	case c.Pattern == "*":
 		return "no locks or other primitives in this Redis database"
 	}
-	nothing := fmt.Sprintf("no name matches '%s'", escape(c.Pattern))
+	nothing := fmt.Sprintf("no name matches '%s'", escape(cmp.Or(c.patterns.added, c.Pattern)))
 	if strings.ContainsAny(c.Pattern, `*?[\`) {
 		return nothing
 	}

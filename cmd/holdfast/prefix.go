@@ -18,9 +18,13 @@ func (p *program) prefixAdvice() string {
 }
 
 // explainAbsent names the key that wasn't found. A free lock has no key either, but a job always has a record.
-func (p *program) explainAbsent(s *session, i holdfast.Info) {
+func (p *program) explainAbsent(s *session, arg string, i holdfast.Info) {
 	if i.Kind == holdfast.KindFree {
-		p.warnf("no lock or job has the key '%s'; %s", escape(i.Key), p.prefixAdvice())
+		keys := "'" + escape(i.Key) + "'"
+		if added := p.readingsOf(arg).added; added != "" {
+			keys += " or '" + escape(p.prefix+added) + "'"
+		}
+		p.warnf("no lock or job has the key %s; %s", keys, p.prefixAdvice())
 	}
 	p.suggestPrefix(s)
 }

@@ -158,29 +158,25 @@ func (c *runCmd) acquire(p *program, client *holdfast.Client, signals <-chan os.
 
 // lockReadings locks both readings of the name, because the holder that the user means may have either. It skips the added
 // reading if that is denied or isn't a lock.
-func (c *runCmd) lockReadings(ctx context.Context, client *holdfast.Client, r readings, opts []rlock.Option) (*holdfast.Hold, error) {
-	start := time.Now()
-	lock := func(l holdfast.Locker, limit time.Duration) (*holdfast.Hold, error) {
-		if c.Wait.forever {
-			return l.Lock(ctx, opts...)
-		}
-		return l.TryLock(ctx, append(opts, holdfast.Wait(limit))...)
-	}
+func (c *runCmd) lockReadings(ctx context.Context, client *holdfast.Client, r readings, opts []rlock.Option) (hold *holdfast.Hold, err error) {
 	usual := client.Lock(r.usual)
-	if r.added == "" {
-		return lock(usual, c.Wait.limit)
+	var candidates []holdfast.Locker
+	if r.added != "" {
+		candidates = append(candidates, client.MultiLock(usual, client.Lock(r.added)), client.MultiLock(usual, client.RWLock(r.added).Write()))
 	}
-	hold, err := lock(client.MultiLock(usual, client.Lock(r.added)), c.Wait.limit)
-	if !isUnusable(err) {
-		return hold, err
+	start, left := time.Now(), c.Wait.limit
+	for _, l := range append(candidates, usual) {
+		if c.Wait.forever {
+			hold, err = l.Lock(ctx, opts...)
+		} else {
+			hold, err = l.TryLock(ctx, append(opts, holdfast.Wait(left))...)
+		}
+		if !isUnusable(err) {
+			break
+		}
+		left = (c.Wait.limit - time.Since(start)).Truncate(time.Second / 10)
 	}
-	left := (c.Wait.limit - time.Since(start)).Truncate(time.Millisecond)
-	// The added reading may be a read-write lock, or have been one a moment ago.
-	added, inspectErr := client.Inspect(ctx, r.added)
-	if inspectErr == nil && (added.Kind == holdfast.KindRWLock || added.Kind == holdfast.KindFree && errors.Is(err, holdfast.ErrInvalid)) {
-		return lock(client.MultiLock(usual, client.RWLock(r.added).Write()), left)
-	}
-	return lock(usual, left)
+	return hold, err
 }
 
 // supervise runs the command, forwards signals to it, and stops it if the lock is lost.

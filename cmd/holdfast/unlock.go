@@ -41,7 +41,9 @@ func (c *unlockCmd) Run(p *program) error {
 		if err != nil {
 			return err
 		}
-		c.Name = before.Name
+		if exists(before) {
+			c.Name = before.Name
+		}
 		if !before.IsLock() && before.Kind != holdfast.KindFree {
 			return usage("%q is not a lock (%s); nothing was changed", c.Name, summary(before))
 		}
@@ -78,9 +80,10 @@ type unlocked struct {
 // The ACL permissions for one kind of lock are then enough to release it.
 func (c *unlockCmd) unlockAnyKind(s *session, p *program) error {
 	r := p.readingsOf(c.Name)
-	c.Name = r.usual
 	opened, err := forceAnyKind(s, r.usual)
-	if !opened && r.added != "" && (err == nil || isUnusable(err)) {
+	if opened {
+		c.Name = r.usual
+	} else if r.added != "" && (err == nil || isUnusable(err)) {
 		if addedOpened, addedErr := forceAnyKind(s, r.added); addedOpened || addedErr != nil && !isUnusable(addedErr) {
 			c.Name, opened, err = r.added, addedOpened, addedErr
 		}

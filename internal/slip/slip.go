@@ -3,6 +3,7 @@
 package slip
 
 import (
+	"regexp"
 	"strings"
 	"time"
 	"unicode"
@@ -44,7 +45,7 @@ func Cause(text string) string {
 		return "a line break, as at the end of a file"
 	case strings.ContainsAny(text, "\uFEFF\u200B"):
 		return "a byte order mark or a zero-width space"
-	case strings.Contains(text, " # "):
+	case comment.MatchString(text):
 		return "a comment, which not every reader of a .env file removes"
 	case strings.TrimSpace(text) != text:
 		return "white space at its start or end"
@@ -60,6 +61,9 @@ func Cause(text string) string {
 	}
 	return ""
 }
+
+// comment matches the start of a comment after a value, but not a number such as "order #42".
+var comment = regexp.MustCompile(`\s#\D|:#\s|\s;\s`)
 
 func mayBeLeftover(r rune) bool { return r <= ' ' || r > unicode.MaxASCII || r == '"' || r == '\'' }
 

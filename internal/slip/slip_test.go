@@ -35,7 +35,7 @@ func TestCause(t *testing.T) {
 		"carriage return": {"app:\r", "app\r:", "\"app:\"\r"},
 		"line break":      {"app:\n", "app\n:locks:"},
 		"byte order mark": {"\uFEFFapp:", "app\u200B:"},
-		"comment":         {"app: # production"},
+		"comment":         {"app: # production", "nightly #prod", "app:\t# prod", "app:# prod", "app: ; prod"},
 		"quotes":          {`"app:"`, `'app:'`, `"app":`, `"app:"orders`, `prod:"app":`, "“app:”"},
 		"start or end":    {"app: ", " app:", "app:\t", "app:\u00a0"},
 		"before a colon":  {"app :", "prod:app :orders"},
