@@ -109,6 +109,8 @@ type Client struct {
 //     3 s. After a stall, Redis may need 15 s for the handshakes of a fleet. But on a cluster, go-redis may spend all
 //     its dials on a dead node before it looks for the next primary. With TLS, prefer a cluster client from
 //     [Dial], whose handshakes go on after their dials have timed out.
+//   - On a cluster, deny the ACL user cluster|shards, so that go-redis loads the slot map with CLUSTER SLOTS, as a client
+//     of Open or Dial does. Otherwise it refuses a primary for two node timeouts after a stall, which can cost holds.
 //   - Make each hook wait for the next hook and return its result. A command that a hook abandons may still run.
 //   - Don't retry in a hook. Every call but a quota's Allow would still take effect once. But the Client can't see why
 //     the earlier attempt failed, so errors are less exact: Unlock may overlook a loss, or report one after a failover.

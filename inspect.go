@@ -85,7 +85,8 @@ func (c *Client) Inspect(ctx context.Context, name string) (Info, error) {
 // iteration continues. The following errors end it:
 //
 //   - [ErrInvalid] if the pattern is empty.
-//   - [ErrUnavailable], [ErrDenied], [ErrClosed], or the context's error.
+//   - [ErrUnavailable]. If a primary of a cluster has failed, it follows the names of the other primaries.
+//   - [ErrDenied], [ErrClosed], or the context's error.
 func (c *Client) Locks(ctx context.Context, pattern string) iter.Seq2[Info, error] {
 	return inspect.All(ctx, c.services, pattern)
 }

@@ -19,8 +19,11 @@ func ReportedPrefixes(ctx context.Context, s *core.Services) ([]string, error) {
 	}
 	var prefixes []string
 	nodes, err := core.Query(ctx, s, s.Runner.Primaries)
-	for i := 0; err == nil && i < len(nodes); i++ {
-		prefixes, err = appendPrefixes(ctx, s, nodes[i], prefixes)
+	if err == nil {
+		err = eachPrimary(ctx, s, nodes, func(node script.Node) (err error) {
+			prefixes, err = appendPrefixes(ctx, s, node, prefixes)
+			return err
+		})
 	}
 	if err != nil {
 		err = fmt.Errorf("holdfast: search for prefixes: %w", err)

@@ -72,20 +72,17 @@ func (w *walk) run(pattern string) error {
 	}
 	w.meter.report, _ = w.ctx.Value(progressKey{}).(func(Progress))
 	w.meter.estimate = sync.OnceValue(func() int { return len(passes) * scansPerPass(w.ctx, w.svc, nodes, w.count) })
-	for _, node := range nodes {
-		if err := w.checkRole(node); err != nil {
-			return err
+	err = eachPrimary(w.ctx, w.svc, nodes, func(node script.Node) error {
+		err := w.checkRole(node)
+		for i := 0; err == nil && i < len(passes); i++ {
+			err = w.scan(node, passes[i])
 		}
-		for _, pass := range passes {
-			if err := w.scan(node, pass); err != nil {
-				if errors.Is(err, errStopped) {
-					return nil
-				}
-				return err
-			}
-		}
+		return err
+	})
+	if errors.Is(err, errStopped) {
+		return nil
 	}
-	return nil
+	return err
 }
 
 // scan yields the primitives that one pass finds on one server.

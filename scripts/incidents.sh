@@ -3,9 +3,11 @@
 #
 #   scripts/incidents.sh [go test flags]
 #     scripts/incidents.sh -run TestIncidents/cluster/tls/hung
+#
+#   WORKSPACE   the go.work to build with, for another version of go-redis
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 source scripts/namespaces.sh
 # The tests mostly wait, and the race detector would slow the handshakes that they time.
-go test "${flags[@]}" -race=false -parallel 4 ./integration/incidents "$@"
+GOWORK=${WORKSPACE:-$GOWORK} go test "${flags[@]}" -race=false -parallel 4 ./integration/incidents "$@"

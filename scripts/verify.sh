@@ -43,6 +43,8 @@ part_install() { step "install" env GOFLAGS="$GOFLAGS -race=false" scripts/insta
 part_newest() {
   step "set-up" scripts/programs.sh servers
   step "newest go-redis" env HOLDFAST_REDIS_SERVER="$redis8" scripts/newest.sh
+  step "its slot map on Redis 8" env HOLDFAST_REDIS_SERVER="$redis8" scripts/newest.sh --incidents
+  step "its slot map on Valkey 9" env HOLDFAST_REDIS_SERVER="$valkey9" scripts/newest.sh --incidents
 }
 
 part_examples() {
@@ -73,6 +75,7 @@ part_outages() {
 part_incidents() {
   step "set-up" scripts/programs.sh servers
   step "incidents" env HOLDFAST_REDIS_SERVER="$redis8" scripts/incidents.sh
+  step "a cluster's on Valkey 9" env HOLDFAST_REDIS_SERVER="$valkey9" scripts/incidents.sh -run 'TestIncidents/cluster|SlotMap'
 }
 
 part_containers() { step "containers" scripts/containers.sh; }

@@ -25,6 +25,7 @@ type setup string
 
 const (
 	opened  setup = "Open"
+	dialed  setup = "Dial"
 	advised setup = "New"      // on a go-redis client with the settings that the doc comment of New advises
 	control setup = "go-redis" // such a client alone
 )
@@ -92,9 +93,15 @@ func (d *deployment) connect(t *testing.T, s setup, n int) (clients []*client) {
 
 func (d *deployment) holdfast(t *testing.T, s setup, opts ...holdfast.Option) (c *holdfast.Client) {
 	var err error
-	if s == opened {
+	switch s {
+	case opened:
 		c, err = holdfast.Open(d.url(), opts...)
-	} else {
+	case dialed:
+		rdb, dialErr := holdfast.Dial(d.url() + "&read_timeout=1500ms")
+		require.NoError(t, dialErr)
+		t.Cleanup(func() { assert.NoError(t, rdb.Close()) })
+		c, err = holdfast.New(rdb, opts...)
+	default:
 		c, err = holdfast.New(d.goRedis(t), opts...)
 	}
 	require.NoError(t, err)

@@ -56,13 +56,17 @@ type deployment struct {
 
 // deploy starts servers that keep their data in a restart. They fail over after downAfter.
 func deploy(t *testing.T, kind topology.Kind, s security, downAfter time.Duration) *deployment {
+	return deployWith(t, kind, s, topology.Options{DownAfter: downAfter})
+}
+
+func deployWith(t *testing.T, kind topology.Kind, s security, options topology.Options) *deployment {
 	d := &deployment{}
-	options := topology.Options{Durable: true, DownAfter: downAfter, Source: func(string) string { return "127.0.0.2" }}
+	options.Durable, options.Source = true, func(string) string { return "127.0.0.2" }
 	if s == withTLS {
 		key, err := serverKey()
 		require.NoError(t, err)
 		d.caFile = redistest.CertificateFile(t, key)
-		options.Args = redistest.TLSArgs(d.caFile)
+		options.Args = append(options.Args, redistest.TLSArgs(d.caFile)...)
 	}
 	d.Topology = topology.Run(t, kind, options)
 	var err error

@@ -25,9 +25,6 @@ func TestACLCluster(t *testing.T) {
 			t.Parallel()
 			r := rows["Lock"]
 			r.commands = append(without(r.commands, "-"), without(besides.commands, lacks)...)
-			if lacks == "cluster|slots" { // go-redis needs one of the two
-				r.commands = without(r.commands, "cluster|shards")
-			}
 			name := strings.ReplaceAll(lacks, "|", "-")
 			p := &pair{t: t, prefix: name + ":"}
 			for _, node := range cluster.Nodes() {

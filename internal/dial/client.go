@@ -80,7 +80,9 @@ func NewClient(url string, c Defaults) (redis.UniversalClient, error) {
 		cluster := o.Cluster()
 		cluster.NewClient = func(node *redis.Options) *redis.Client {
 			node.DB = o.DB // ClusterOptions has no such field
-			return redis.NewClient(node)
+			rdb := redis.NewClient(node)
+			rdb.AddHook(slotMapHook{isShared: !c.Private})
+			return rdb
 		}
 		return redis.NewClusterClient(cluster), nil
 	}

@@ -25,7 +25,7 @@ type Transport interface {
 	// Read runs a query. If a demoted primary answers, Read checks again on a new connection, and fails if that leads to a
 	// replica too. A client whose address has never led to a primary gets the replica's answer.
 	Read(ctx context.Context, q Query) (Value, error)
-	// Primaries returns the servers that have keys, for a scan.
+	// Primaries returns the servers that may have keys, for a scan. A dead primary without slots may be among them.
 	Primaries(ctx context.Context) ([]Node, error)
 
 	// The other methods send nothing, and don't block.
@@ -61,6 +61,8 @@ type Node interface {
 	// CheckRole fails like Transport.Read if the server was demoted, and leaves the connections to it. The other methods
 	// don't check that.
 	CheckRole(ctx context.Context) error
+	// ServeAllSlots asks this node of a cluster whether nodes include every primary that has a slot.
+	ServeAllSlots(ctx context.Context, nodes []Node) (bool, error)
 	// Size runs DBSIZE.
 	Size(ctx context.Context) (int64, error)
 	// Scan runs one SCAN.

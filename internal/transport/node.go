@@ -3,13 +3,14 @@ package transport
 import (
 	"context"
 	"errors"
+	"fmt"
+	"maps"
+	"net"
 	"slices"
-	"strconv"
-	"sync/atomic"
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -24,39 +25,36 @@ func (t *Transport) Primaries(ctx context.Context) (nodes []script.Node, err err
 	if t.cluster == nil {
 		return []script.Node{node{t, t.rdb}}, nil
 	}
-	err = t.ReadWith(ctx, func() error {
-		var primaries atomic.Int32
-		if err := t.cluster.ForEachMaster(ctx, func(context.Context, *redis.Client) error {
-			primaries.Add(1)
-			return nil
-		}); err != nil {
-			return err
-		}
-		nodes, err = t.slotOwners(ctx, int(primaries.Load()))
+	var byAddr map[string]*redis.Client
+	if err := t.ReadWith(ctx, func() (err error) {
+		byAddr, err = t.reloadPrimaries(ctx)
 		return err
-	})
-	return nodes, err
+	}); err != nil {
+		return nil, err
+	}
+	if len(byAddr) == 0 {
+		return nil, fmt.Errorf("%w: a node of the cluster knows no primary; check that the addresses belong to the cluster", errs.ErrUnavailable)
+	}
+	for _, addr := range slices.Sorted(maps.Keys(byAddr)) {
+		nodes = append(nodes, node{t, byAddr[addr]})
+	}
+	return nodes, nil
 }
 
-// slotOwners returns the primaries that have a slot, of which there are at most the given number. go-redis also lists those
-// without one, such as a dead primary that was replaced. It sends nothing once the slot map is loaded.
-func (t *Transport) slotOwners(ctx context.Context, most int) (owners []script.Node, _ error) {
-	const slots = 16384
-	var isSeen [slots]bool
-	for i, seen := 0, 0; seen < slots && len(owners) < most; i++ {
-		key := strconv.Itoa(i)
-		if slot := keys.Slot(key); !isSeen[slot] {
-			isSeen[slot], seen = true, seen+1
-			client, err := t.cluster.MasterForKey(ctx, key)
-			if err != nil {
-				return nil, err
-			}
-			if owner := script.Node(node{t, client}); !slices.Contains(owners, owner) {
-				owners = append(owners, owner)
-			}
-		}
+// ServeAllSlots implements script.Node. Unlike CLUSTER SHARDS, CLUSTER SLOTS always has the slots of a failed primary.
+func (n node) ServeAllSlots(ctx context.Context, nodes []script.Node) (bool, error) {
+	ranges, err := n.client.ClusterSlots(ctx).Result() //nolint:staticcheck // see above
+	if err != nil {
+		return false, WrapError(err)
 	}
-	return owners, nil
+	addrs := make(map[string]bool)
+	for _, other := range nodes {
+		addrs[other.(node).client.(*redis.Client).NodeAddress()] = true
+	}
+	_, port, _ := net.SplitHostPort(n.client.(*redis.Client).Options().Addr) // it was dialed
+	addrs[":"+port] = true                                                   // a node may not know its own host
+	isElsewhere := func(r redis.ClusterSlot) bool { return len(r.Nodes) == 0 || !addrs[r.Nodes[0].Addr] }
+	return len(ranges) > 0 && !slices.ContainsFunc(ranges, isElsewhere), nil
 }
 
 // CheckRole implements script.Node.

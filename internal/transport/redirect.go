@@ -50,15 +50,18 @@ func (t *Transport) connectedNode(addr string) *redis.Client {
 // loadPrimaries reloads the topology, and returns the primaries by address. The commands of a batch share one reload.
 func (t *Transport) loadPrimaries(ctx context.Context) map[string]*redis.Client {
 	// An error means that the topology is unknown, and then there are no nodes.
-	loaded, _, _ := t.loadingSlots.Do("primaries", func() (any, error) {
-		var mu sync.Mutex
-		nodes := make(map[string]*redis.Client)
-		return nodes, t.cluster.ForEachMaster(ctx, func(_ context.Context, node *redis.Client) error {
-			mu.Lock()
-			defer mu.Unlock()
-			nodes[node.Options().Addr] = node
-			return nil
-		})
-	})
+	loaded, _, _ := t.loadingSlots.Do("primaries", func() (any, error) { return t.reloadPrimaries(ctx) })
 	return loaded.(map[string]*redis.Client)
+}
+
+// reloadPrimaries waits for a reload of the slot map, and returns the primaries by address.
+func (t *Transport) reloadPrimaries(ctx context.Context) (map[string]*redis.Client, error) {
+	var mu sync.Mutex
+	nodes := make(map[string]*redis.Client)
+	return nodes, t.cluster.ForEachMaster(ctx, func(_ context.Context, node *redis.Client) error {
+		mu.Lock()
+		defer mu.Unlock()
+		nodes[node.Options().Addr] = node
+		return nil
+	})
 }

@@ -137,3 +137,28 @@ func TestOnlyTheCallersReadsGoToReplicas(t *testing.T) {
 	}))
 	require.True(t, replicaRan("hlen"), "the new primary has answered")
 }
+
+func TestSlotMapComesFromClusterSlots(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	ctx, node := t.Context(), redistest.StartCluster(t, 1).Nodes()[0]
+	admin, url := node.Client(t), "redis+cluster://"+node.Addr()
+	ranShards := func() bool { return strings.Contains(admin.Info(ctx, "commandstats").Val(), "cmdstat_cluster|shards:") }
+	nothing := func(context.Context) error { return nil }
+	rdb, err := holdfast.Dial(url)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, rdb.Close()) })
+	require.NoError(t, newClient(t, rdb).Lock("a").Do(ctx, nothing))
+	require.NoError(t, clienttest.Open(t, url).Lock("a").Do(ctx, nothing))
+	require.False(t, ranShards())
+
+	want, wantErr := admin.ClusterShards(ctx).Result() // Redis 6.2 doesn't have it
+	got, err := rdb.ClusterShards(ctx).Result()
+	require.Equal(t, wantErr == nil, err == nil)
+	require.Equal(t, want, got, "the application's own command reaches the server")
+
+	if wantErr == nil {
+		require.NoError(t, admin.ACLSetUser(ctx, "shards", "on", ">pw", "allkeys", "allchannels", "+@all", "-cluster|slots").Err())
+		require.NoError(t, clienttest.Open(t, "redis+cluster://shards:pw@"+node.Addr()).Lock("a").Do(ctx, nothing))
+	}
+}

@@ -239,7 +239,7 @@ func (t *Topology) Await(ctx context.Context) error {
 // acknowledged a write of their master. A link that is up is not enough. After a full sync, the master streams only
 // once the replica has reported back, up to a second later, and a failover loses the writes made until then.
 func (t *Topology) awaitReplicas(ctx context.Context) error {
-	want := len(t.nodes) / 2
+	want := len(t.nodes) - masters
 	if t.kind != Cluster {
 		want = replicas
 	}

@@ -59,6 +59,8 @@ type Options struct {
 	// Source, if set, returns the local address from which the named server or sentinel connects to the others, so
 	// that a test can partition them. It needs Redis 7 or Valkey.
 	Source func(name string) string
+	// WithoutReplicas starts a cluster that has only its masters.
+	WithoutReplicas bool
 	// AtomicMigration makes MoveSlots use CLUSTER MIGRATESLOTS, which needs Valkey 9.
 	AtomicMigration bool
 }
@@ -211,7 +213,11 @@ func (t *Topology) startSentinel(ctx context.Context) error {
 }
 
 func (t *Topology) startCluster(ctx context.Context) error {
-	for i := range 2 * masters {
+	nodes := 2 * masters
+	if t.options.WithoutReplicas {
+		nodes = masters
+	}
+	for i := range nodes {
 		if err := t.launch("node-"+strconv.Itoa(i+1), nil, redistest.NodeArgs(t.options.downAfter(t.kind))...); err != nil {
 			return err
 		}
