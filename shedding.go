@@ -16,8 +16,8 @@ package holdfast
 //
 //   - Use 0 if many clients, each below the rate, can together saturate their Redis, such as 200 processes with 300
 //     locks per second each. INFO commandstats shows whether scripts take most of Redis's processor at your peak. The
-//     price is that the clients shed most calls without need if something else makes Redis slow. If the round trip
-//     grows to a fifth of the deadline while they shed, they need up to ten seconds to adapt.
+//     price is that the clients shed most calls without need if something else makes Redis slow. Don't use 0 if the
+//     round trip can reach a fifth of the deadline: on such a link, most calls may be shed for a minute or more.
 //   - Use a rate above your peak, or math.MaxInt, if one client exceeds 500 calls per second on a Redis that others
 //     slow down. The price is that all calls may miss their deadlines if the client itself overloads Redis.
 //

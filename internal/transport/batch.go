@@ -12,7 +12,7 @@ type class uint8
 const (
 	plain      class = iota
 	replicated       // the batch ends with WAIT
-	readOnly         // only reads; on a single server the batch ends with HELLO
+	readOnly         // only reads; the batch may end with HELLO
 	classCount
 )
 
@@ -32,10 +32,12 @@ type batch struct {
 	key string
 	// asksRole means that a batch of queries ends with HELLO.
 	asksRole bool
-	cmds     []redis.Cmder
-	own      [1]redis.Cmder // the usual array of cmds, which saves an allocation
-	wait     *redis.IntCmd  // the WAIT of a replicated batch, once it is sent
-	role     role           // what the HELLO of a batch of queries has said
+	// needsNode means that a cluster client must not choose the node, because the batch has ASKING or HELLO.
+	needsNode bool
+	cmds      []redis.Cmder
+	own       [1]redis.Cmder // the usual array of cmds, which saves an allocation
+	wait      *redis.IntCmd  // the WAIT of a replicated batch, once it is sent
+	role      role           // what the HELLO of a batch of queries has said
 
 	route            route
 	queuedAt, sentAt time.Time

@@ -62,12 +62,13 @@ func (c *conns) allOpening() int {
 	return c.opening[plain] + c.opening[replicated] + c.opening[readOnly]
 }
 
-// lookUnreserved is look, without the idle connections that batches are about to take.
+// lookUnreserved is look, without the idle connections that batches are about to take. A batch may have reached go-redis
+// and still have none, because hooks run first, and a pipeline that falls back to the main pool first tries to connect.
 func (c *conns) lookUnreserved(node redis.UniversalClient) (poolStates, bool) {
 	arriving := [poolCount]int{int(c.arriving[mainPool].Load()), int(c.arriving[pipelinePool].Load())}
 	free, ok := c.look(node)
 	for id := range free {
-		free[id].idle -= arriving[id]
+		free[id].idle = min(free[id].idle-arriving[id], free[id].open-c.using[id])
 	}
 	return free, ok
 }

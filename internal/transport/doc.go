@@ -38,8 +38,7 @@
 // spread over the round trip, so they don't wait for a reply. A batch leaves only when go-redis has a connection for it,
 // because its pools know nothing of priorities, and open any number of connections at once.
 //
-// Some reads bypass the queue: the scans of node.go, the questions about the topology and sharding, and, without TLS, plain
-// queries and the question about the role.
+// Only the scans of node.go and the questions about the topology and sharding bypass the queue.
 //
 // # Failures
 //

@@ -82,20 +82,22 @@ func (t *Transport) read(ctx context.Context, key string, cmd redis.Cmder) error
 	if err := t.awaitSlotMap(ctx); err != nil {
 		return err
 	}
-	switch {
-	case t.readsFromReplicas():
-		return t.readFromShardPrimary(ctx, key, cmd)
-	case t.knownRole() == roleHidden:
-		return t.readWithoutRole(ctx, t.serverOf(key), cmd)
-	}
 	sentAt := time.Now()
-	got := t.readAndAskRole(ctx, cmd)
-	if got == roleReplica && t.knownRole() != roleReplica {
-		t.discardIdleConns(key, sentAt)
-		got = t.readAndAskRole(ctx, cmd)
+	got := t.readOnce(ctx, key, cmd)
+	if t.readsFromReplicas() {
+		// A node that was demoted answers such a client instead of redirecting it, and go-redis doesn't retry for a chosen node.
+		err := cmd.Err()
+		if mayHaveMoved := got == roleReplica || err != nil && (!IsReply(err) || hasReplyPrefix(err, temporaryPrefixes...)); mayHaveMoved && ctx.Err() == nil && len(t.loadPrimaries(ctx)) > 0 {
+			got = t.readOnce(ctx, key, cmd)
+		}
+	} else {
+		if got == roleReplica && t.knownRole() != roleReplica {
+			t.discardIdleConns(key, sentAt)
+			got = t.readOnce(ctx, key, cmd)
+		}
+		t.recordRole(got)
 	}
-	t.recordRole(got)
-	if got == roleReplica && t.knownRole() == rolePrimary {
+	if got == roleReplica && t.knownRole() != roleReplica {
 		return errDemoted
 	}
 	return cmd.Err()
@@ -104,64 +106,31 @@ func (t *Transport) read(ctx context.Context, key string, cmd redis.Cmder) error
 // readsFromReplicas reports whether the client is a cluster client that routes read-only commands to replicas.
 func (t *Transport) readsFromReplicas() bool { return t.cluster != nil && t.cluster.Options().ReadOnly }
 
-// readFromShardPrimary implements read for such a client, by choosing the node itself. A node that was demoted
-// answers that client instead of redirecting it, so its role is checked too.
-func (t *Transport) readFromShardPrimary(ctx context.Context, key string, cmd redis.Cmder) error {
-	const attempts = 2
-	for attempt := 1; ; attempt++ {
+// readOnce sends cmd to the primary of key, and follows a redirection. It returns the server's role, if that needs a check.
+func (t *Transport) readOnce(ctx context.Context, key string, cmd redis.Cmder) role {
+	s, asksRole := t.serverOf(key), t.knownRole() != roleHidden || t.readsFromReplicas()
+	if s.node == nil && asksRole {
 		node, err := t.cluster.MasterForKey(ctx, key)
 		if err != nil {
-			t.cluster.ReloadState(ctx) // the slot map may say that the primary has failed
-			return err
+			cmd.SetErr(err)
+			return roleUnknown
 		}
-		got := readWithRole(ctx, node.Pipeline(), cmd)
-		if node, first := t.redirection(ctx, cmd.Err()); node != nil {
-			pipe := node.Pipeline()
-			_ = pipe.BatchProcess(ctx, first...) // only queues them
-			got = readWithRole(ctx, pipe, cmd)
-		}
-		err = cmd.Err()
-		switch {
-		case got == roleReplica:
-			err = errDemoted
-		case err == nil, IsReply(err) && !hasReplyPrefix(err, temporaryPrefixes...):
-			return err
-		}
-		// Unlike ReloadState, ForEachMaster waits for the new topology.
-		if attempt == attempts || ctx.Err() != nil ||
-			t.cluster.ForEachMaster(ctx, func(context.Context, *redis.Client) error { return nil }) != nil {
-			return err
-		}
+		s = t.serverAt(node)
 	}
-}
-
-// readWithoutRole sends a command that only reads. With TLS it waits in the queue, where it starts no handshake of its own.
-func (t *Transport) readWithoutRole(ctx context.Context, s *server, cmd redis.Cmder) error {
-	if !s.conns.hasTLS {
-		return t.writeAlone(ctx, s, cmd)
+	got := t.sendRead(ctx, s, asksRole, cmd)
+	if node, first := t.redirection(ctx, cmd.Err()); node != nil {
+		return t.sendRead(ctx, t.serverAt(node), asksRole, cmd, first...)
 	}
-	t.readInBatch(ctx, s, &batch{class: readOnly, cmds: []redis.Cmder{cmd}})
-	return cmd.Err()
-}
-
-// readAndAskRole is readWithRole on a single server. Scripts share batches. So do other commands with TLS, where each would
-// otherwise start a handshake while Redis is slow.
-func (t *Transport) readAndAskRole(ctx context.Context, cmd redis.Cmder) (got role) {
-	s := t.defaultServer
-	if _, isScript := cmd.(*command); isScript || s.conns.hasTLS {
-		return t.readInBatch(ctx, s, &batch{class: readOnly, asksRole: true, cmds: []redis.Cmder{cmd}}).role
-	}
-	free, _ := s.conns.lookUnreserved(s.node)
-	r := route{borrows: free[pipelinePool].idle <= 0 && free[mainPool].idle > 0}
-	r.pipeline(ctx, t.rdb, func(pipe redis.Pipeliner) { got = readWithRole(ctx, pipe, cmd) })
 	return got
 }
 
-// readInBatch is sendBatch for a batch of one command that only reads.
-func (t *Transport) readInBatch(ctx context.Context, s *server, b *batch) *batch {
-	cmd := b.cmds[0]
+// sendRead sends first and then cmd, which only reads, in a batch of queries. With asksRole it returns the server's role.
+func (t *Transport) sendRead(ctx context.Context, s *server, asksRole bool, cmd redis.Cmder, first ...redis.Cmder) role {
+	// A batch for unknown nodes would wait for the slowest of them.
+	b := &batch{class: readOnly, isUrgent: s.node == nil, asksRole: asksRole, needsNode: asksRole || len(first) > 0}
+	b.cmds = append(append(b.own[:0], first...), cmd)
 	if _, isScript := cmd.(*command); isScript {
-		return t.sendBatch(ctx, s, b)
+		return t.sendBatch(ctx, s, b).role
 	}
 	// Only scripts pass a gate. Other reads must leave the queue when they are canceled, or it would grow without limit.
 	b.canceled = ctx.Done()
@@ -169,5 +138,5 @@ func (t *Transport) readInBatch(ctx context.Context, s *server, b *batch) *batch
 	if !sent.sentAt.IsZero() { // it has left, so a context error isn't the caller's
 		cmd.SetErr(mapConnectTimeout(cmd.Err()))
 	}
-	return sent
+	return sent.role
 }

@@ -9,8 +9,8 @@ import (
 )
 
 // redirection returns the node that a MOVED or ASK error names, and the commands that must precede the redirected
-// one. It returns nil for other errors and unknown nodes. It is for commands to a chosen node: everywhere else
-// go-redis follows redirections.
+// one. It returns nil for other errors and unknown nodes. go-redis follows redirections itself, except for a batch that
+// was sent to a chosen node.
 func (t *Transport) redirection(ctx context.Context, err error) (node *redis.Client, first []redis.Cmder) {
 	if t.cluster == nil || err == nil {
 		return nil, nil

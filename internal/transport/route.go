@@ -42,7 +42,7 @@ type routeChoice struct {
 
 // choose returns the route on which the batch gets a connection without waiting, and without taking one that others need.
 func (r *routeState) choose() routeChoice {
-	free := r.available()
+	free := r.free
 	single, piped := route{pool: mainPool, isSingle: true}, route{pool: free.forPipeline()}
 	switch {
 	case !r.isClosed && !r.maySpareConn():
@@ -54,8 +54,8 @@ func (r *routeState) choose() routeChoice {
 	case free[mainPool].idle > 0 && r.isFallingBack && !r.hasTLS: // go-redis first tries to connect
 		return routeChoice{route: route{pool: mainPool}}
 	case free[mainPool].idle > 0 && r.using[pipelinePool] == 0:
-		return routeChoice{route: route{pool: mainPool, isSingle: r.maySingle, borrows: !r.maySingle}, grows: true}
-	case r.using[pipelinePool] > 0, r.using[mainPool] > 0 && (r.maySingle || piped.pool == mainPool):
+		return routeChoice{route: route{pool: mainPool, borrows: true}, grows: true}
+	case r.using[pipelinePool]+r.using[mainPool] > 0:
 		// Wait for the connection that is in use. Sent alone, the batch would take a connection and leave its followers waiting.
 		return routeChoice{waits: true, grows: true}
 	case r.maySingle && !r.hasFollowers && r.inFlight == 0 && !free[mainPool].isFull && !r.hasTLS:
@@ -66,19 +66,9 @@ func (r *routeState) choose() routeChoice {
 	return routeChoice{route: piped}
 }
 
-// available returns the pools without the connections that are kept for other batches. A pipeline that falls back to the main
-// pool takes its connection only after go-redis has tried to connect.
-func (r *routeState) available() poolStates {
-	free := r.free
-	if r.isFallingBack {
-		free[mainPool].idle = min(free[mainPool].idle, free[mainPool].open-r.using[mainPool])
-	}
-	return free
-}
-
 // isMainBusy reports whether the application is using all connections of the main pool, and there is another pool.
 func (r *routeState) isMainBusy() bool {
-	return r.size[pipelinePool] > 0 && r.available()[mainPool].isExhausted()
+	return r.size[pipelinePool] > 0 && r.free[mainPool].isExhausted()
 }
 
 // maySpareConn reports whether a connection remains for the other classes if the batch takes one.

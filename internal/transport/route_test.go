@@ -41,8 +41,8 @@ func TestChoiceOfARoute(t *testing.T) {
 		"followers need a pipeline": {
 			routeState{maySingle: true, hasFollowers: true, pools: usual, free: poolStates{oneIdle, oneIdle}}, routeChoice{route: piped},
 		},
-		"without a pipeline's connection the leader goes alone": {
-			routeState{maySingle: true, hasFollowers: true, pools: usual, free: poolStates{mainPool: oneIdle}}, routeChoice{route: single, grows: true},
+		"without a pipeline's connection they borrow one": {
+			routeState{maySingle: true, hasFollowers: true, pools: usual, free: poolStates{mainPool: oneIdle}}, routeChoice{route: borrowed, grows: true},
 		},
 		"it rather waits for one that is in use": {
 			routeState{maySingle: true, hasFollowers: true, pools: usual, free: poolStates{oneIdle, oneInUse}, using: [poolCount]int{pipelinePool: 1}, inFlight: 1, ofClass: 1},
@@ -51,8 +51,8 @@ func TestChoiceOfARoute(t *testing.T) {
 		"a lone command waits for the main pool's connection": {
 			routeState{maySingle: true, pools: usual, free: poolStates{mainPool: oneInUse}, using: [poolCount]int{mainPool: 1}, inFlight: 1, ofClass: 1}, waitsGrow,
 		},
-		"a WAIT can't use that connection": {
-			routeState{class: replicated, pools: usual, free: poolStates{mainPool: oneInUse}, using: [poolCount]int{mainPool: 1}, inFlight: 1}, routeChoice{route: newPiped},
+		"so does a WAIT": {
+			routeState{class: replicated, pools: usual, free: poolStates{mainPool: oneInUse}, using: [poolCount]int{mainPool: 1}, inFlight: 1}, waitsGrow,
 		},
 		"the application fills the main pool": {
 			routeState{maySingle: true, pools: usual, free: poolStates{exhausted, oneIdle}}, routeChoice{route: piped},
@@ -72,11 +72,7 @@ func TestChoiceOfARoute(t *testing.T) {
 		"so does a server that refuses connections": {
 			routeState{pools: usual, free: poolStates{mainPool: oneIdle}, isFallingBack: true}, routeChoice{route: onMain},
 		},
-		"unless another batch is about to take that connection": {
-			routeState{maySingle: true, pools: usual, free: poolStates{mainPool: oneIdle}, using: [poolCount]int{mainPool: 1}, inFlight: 1, ofClass: 1, isFallingBack: true},
-			waitsGrow,
-		},
-		"or the attempt costs a handshake": {
+		"unless the attempt costs a handshake": {
 			routeState{pools: withTLS, free: poolStates{mainPool: oneIdle}, isFallingBack: true}, routeChoice{route: borrowed, grows: true},
 		},
 		"no WAIT takes the last connection": {routeState{class: replicated, pools: small, free: noPipelinePool, inFlight: 1, ofClass: 1}, waits},

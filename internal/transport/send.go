@@ -25,10 +25,8 @@ func (t *Transport) send(ctx context.Context, c *script.Call, text script.Text, 
 		}()
 	}
 	got = t.sendTo(ctx, s, c, commandOf(ctx, c, text, load))
-	if t.classOf(c) == replicated { // go-redis follows the redirections of the other class
-		if node, first := t.redirection(ctx, got.err); node != nil {
-			return t.sendTo(ctx, t.serverAt(node), c, commandOf(ctx, c, text, load), first...).after(got)
-		}
+	if node, first := t.redirection(ctx, got.err); node != nil {
+		return t.sendTo(ctx, t.serverAt(node), c, commandOf(ctx, c, text, load), first...).after(got)
 	}
 	return got
 }
@@ -61,7 +59,8 @@ func (t *Transport) sendTo(ctx context.Context, s *server, c *script.Call, cmd *
 	// A batch for unknown nodes would wait for the slowest of them.
 	b := &batch{class: t.classOf(c), isUrgent: hasOwnTimeout(c) || s.node == nil, isInline: c.Inline, hasShortTimeout: c.Timeout > 0}
 	b.cmds = append(append(b.own[:0], first...), cmd)
-	if b.class == replicated && len(first) == 0 { // a command that follows ASKING keeps its node
+	b.needsNode = len(first) > 0
+	if b.class == replicated && !b.needsNode {
 		b.key = c.Keys[0]
 	}
 	return t.sendBatch(ctx, s, b).outcomeOf(cmd)
@@ -71,7 +70,7 @@ func (t *Transport) sendTo(ctx context.Context, s *server, c *script.Call, cmd *
 func (t *Transport) sendBatch(ctx context.Context, s *server, b *batch) *batch {
 	s.enqueue(b)
 	if !s.await(b) {
-		b.cmds[0].SetErr(ctx.Err())
+		b.cmds[len(b.cmds)-1].SetErr(ctx.Err())
 		return b
 	}
 	if b.leader != nil {
@@ -81,7 +80,8 @@ func (t *Transport) sendBatch(ctx context.Context, s *server, b *batch) *batch {
 	if len(b.followers) > 0 {
 		b.cmds = slices.Grow(b.cmds, len(b.followers)+1) // and WAIT
 		for _, follower := range b.followers {
-			b.cmds, b.asksRole = append(b.cmds, follower.cmds...), b.asksRole || follower.asksRole
+			b.cmds = append(b.cmds, follower.cmds...)
+			b.asksRole, b.needsNode = b.asksRole || follower.asksRole, b.needsNode || follower.needsNode
 		}
 	}
 	s.conns.arrive(b)

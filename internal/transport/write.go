@@ -59,24 +59,15 @@ func (r route) pipeline(ctx context.Context, rdb redis.UniversalClient, send fun
 // clientFor returns the client for the pipeline of a batch. A cluster client would send WAIT, which has no key, to any node,
 // and can't borrow a connection. The senders of those batches follow redirections themselves.
 func (t *Transport) clientFor(s *server, b *batch) redis.UniversalClient {
-	if t.cluster == nil || b.class != replicated && !b.route.borrows {
+	if t.cluster == nil || b.class != replicated && !b.needsNode && !b.route.borrows {
 		return t.rdb
 	}
-	if b.key != "" && b.sentAt.Sub(b.queuedAt) > silentTime { // another node may have taken over while b waited
+	if b.key != "" && !b.needsNode && b.sentAt.Sub(b.queuedAt) > silentTime { // another node may have taken over while b waited
 		if current := t.serverOf(b.key); current.node != nil {
 			return current.node
 		}
 	}
 	return s.node
-}
-
-// writeAlone sends one command to a server, outside the batches. It uses a pipeline if that gets a connection sooner.
-func (t *Transport) writeAlone(ctx context.Context, s *server, cmd redis.Cmder) error {
-	if !prefersPipeline(s.node) {
-		return t.rdb.Process(ctx, cmd)
-	}
-	exec(ctx, t.rdb.Pipeline(), []redis.Cmder{cmd})
-	return cmd.Err()
 }
 
 // exec sends commands in a pipeline and leaves each with its own result. Commands that a hook blocked get the

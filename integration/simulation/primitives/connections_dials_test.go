@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
@@ -20,8 +21,12 @@ import (
 // slowDials returns a go-redis client with the timeouts of holdfast.Open, and the time that each of its dials takes from
 // now on.
 func (s scene) slowDials(mod ...func(*redis.Options)) (*redis.Client, *atomic.Int64) {
+	return s.slowDialsAt(bubble.RoundTrip, mod...)
+}
+
+func (s scene) slowDialsAt(roundTrip time.Duration, mod ...func(*redis.Options)) (*redis.Client, *atomic.Int64) {
 	delay := new(atomic.Int64)
-	return s.Dial(0, bubble.RoundTrip, append([]func(*redis.Options){func(o *redis.Options) {
+	return s.Dial(0, roundTrip, append([]func(*redis.Options){func(o *redis.Options) {
 		dial := o.Dialer
 		o.ReadTimeout, o.DialTimeout, o.DialerRetries = commandTimeout/2, commandTimeout, 1
 		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -96,9 +101,6 @@ func TestTimeoutOfADialClosesNoConnection(t *testing.T) {
 }
 
 // The dial outlasts the first attempt, after which the client pauses for a random time.
-//
-// The lock's command must be the only one. A report would leave at the same instant, and the scheduler would decide whether
-// both count on the one idle connection (see conns.arrive), so that one of them dials again.
 func TestConnectionOfASlowHandshakeIsUsedAtOnce(t *testing.T) {
 	const handshake, lookInterval = 2 * time.Second, 100 * time.Millisecond
 	play(t, func(s scene) {
@@ -107,7 +109,7 @@ func TestConnectionOfASlowHandshakeIsUsedAtOnce(t *testing.T) {
 			rdb, dialTime := s.slowDials(bubble.WithTLS)
 			dialTime.Store(int64(handshake))
 			start := time.Now()
-			require.NoError(s, lockAndUnlock(s.Ctx, s.Client(rdb, holdfast.WithoutReports()), fmt.Sprint(i)))
+			require.NoError(s, lockAndUnlock(s.Ctx, s.Client(rdb), fmt.Sprint(i)))
 			require.Less(s, time.Since(start), handshake+lookInterval+bubble.Moment)
 		}
 	})
@@ -130,4 +132,68 @@ func TestOnlyTheCallersDeadlineMatchesDeadlineExceeded(t *testing.T) {
 			require.NotErrorIs(s, err, context.DeadlineExceeded)
 		}
 	})
+}
+
+// The client has one connection, which its first call has left in the main pool of go-redis.
+func TestQuietClientServesASteadyLoadWhileDialsHang(t *testing.T) {
+	calls := map[string]func(context.Context, *holdfast.Client, string) error{
+		"lock": lockAndUnlock,
+		"lock and read": func(ctx context.Context, c *holdfast.Client, name string) error {
+			return c.Lock(name).Do(ctx, func(ctx context.Context) error { return bubble.ErrOf(c.Lock(name).IsHeld(ctx)) })
+		},
+	}
+	playEach(t, 1, calls, func(s scene, call func(context.Context, *holdfast.Client, string) error) {
+		rdb, dialTime := s.slowDialsAt(20 * time.Millisecond)
+		require.NoError(s, rdb.Ping(s.Ctx).Err())
+		dialTime.Store(int64(time.Hour))
+		c := s.Client(rdb)
+		var all errgroup.Group
+		for i := range 500 {
+			ctx := s.timeout(time.Second)
+			all.Go(func() error { return call(ctx, c, fmt.Sprint(i)) })
+			time.Sleep(20 * time.Millisecond)
+		}
+		require.NoError(s, all.Wait())
+	})
+}
+
+// A hook holds each command back for a moment, after the client has chosen its connection and before go-redis takes it.
+func TestTwoBatchesDoNotCountOnOneConnection(t *testing.T) {
+	play(t, func(s scene) {
+		rdb, dialTime := s.slowDials()
+		c := s.Client(rdb, holdfast.WithoutReports())
+		require.NoError(s, lockAndUnlock(s.Ctx, c, "first"))
+		time.Sleep(time.Second)
+		dialTime.Store(int64(time.Hour))
+		rdb.AddHook(slowHook{})
+
+		start := time.Now()
+		var all errgroup.Group
+		for i := range 4 {
+			all.Go(func() error { return bubble.ErrOf(c.Lock(fmt.Sprint(i)).IsLocked(s.Ctx)) })
+			time.Sleep(slowHookTime / 5)
+		}
+		require.NoError(s, all.Wait())
+		require.Less(s, time.Since(start), bubble.Moment)
+	})
+}
+
+const slowHookTime = 100 * time.Microsecond
+
+type slowHook struct{}
+
+func (slowHook) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (slowHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		time.Sleep(slowHookTime)
+		return next(ctx, cmd)
+	}
+}
+
+func (slowHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		time.Sleep(slowHookTime)
+		return next(ctx, cmds)
+	}
 }
