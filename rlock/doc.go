@@ -35,6 +35,11 @@
 // hold. Every other call waits until the lock is free. Goroutines play no part: two goroutines
 // that lock with the same context exclude each other.
 //
+// Under a renewed hold, a re-entry waits for Redis neither to begin nor to end, so it also works during an outage. Redis
+// gets its count in the background, and the outer hold reports a loss. A re-entry does wait if it asks for something new:
+// [Lease], [AtLeast], [MayStay], a resumed hold, or the first fencing token. It also waits while a Detach is in flight, and
+// may wait in a quorum. The release of the last hold, or of the last write hold, always waits.
+//
 // A call that uses the context of an enclosing hold waits for the nested hold to end. That is a
 // deadlock if the call runs inside the nested hold. The client logs a warning after such a call has
 // waited for one second, at most once per hour for each name.
@@ -84,7 +89,7 @@
 //	FencedLock            one or two
 //	FairLock              two
 //	write lock            two, or about three if several clients each have several callers
-//	MultiLock             two or three for two members, about four for three members
+//	MultiLock             two or three
 //	QuorumLock            two, or three while other processes wait
 //
 // For example, with holds of 8 ms and a round trip of 1 ms, a fair lock serves about 100 callers per second. These

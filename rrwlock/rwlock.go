@@ -98,17 +98,18 @@ func newScript(prefix, file string) *script.Script {
 }
 
 var (
-	readKind  = newKind("read", lock.Read, readerHeartbeatTimeout)
-	writeKind = newKind("write", lock.Write, writerHeartbeatTimeout)
+	readKind  = newKind("read", lock.Read, readerHeartbeatTimeout, writeKind)
+	writeKind = newKind("write", lock.Write, writerHeartbeatTimeout, nil)
 	kinds     = map[string]*lock.Kind{readKind.ID: readKind, writeKind.ID: writeKind}
 )
 
-// newKind describes one side of the lock.
-func newKind(id string, mode lock.Mode, heartbeatTimeout time.Duration) *lock.Kind {
+// newKind describes one side of the lock. writer is nil for the write side.
+func newKind(id string, mode lock.Mode, heartbeatTimeout time.Duration, writer *lock.Kind) *lock.Kind {
 	return &lock.Kind{
 		ID:      id,
 		Mode:    mode,
 		Layout:  "rw",
+		Writer:  writer,
 		Channel: channel,
 		Acquire: func(a lock.Args) script.Call {
 			return script.NewCall(acquireScript, allKeys(a.Key), a.Clients.Append(a.HolderID, a.Deadline, a.CurrentHolderID, id,

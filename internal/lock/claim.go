@@ -42,6 +42,8 @@ type claim struct {
 	kind          *Kind         // whose scripts acquired it
 	holderID      string        // of the latest acquire
 	synced        counts        // hold counts that Redis confirmed last
+	sent          counts        // those of the latest command that stores counts
+	countsDueAt   time.Time     // re-entries need no update before then; zero unless they have changed the counts
 	renewedLease  *heldLease    // shared by all auto-renewed grants; nil if there are none
 	maxLease      time.Duration // longest lease requested under this claim
 	keyExpiry     time.Time     // latest known expiry of the key
@@ -177,7 +179,26 @@ func (c *claim) isSharedAt(now time.Time) bool { return c.owned && now.Before(c.
 func (c *claim) leaseRequested(d time.Duration) { c.maxLease = max(c.maxLease, d) }
 
 // setSynced records the hold counts in Redis.
-func (c *claim) setSynced(holds counts) { c.synced = holds }
+func (c *claim) setSynced(holds counts) {
+	c.synced = holds
+	if holds != c.sent { // a new claim, or its counts are unknown
+		c.countsSent(holds)
+	}
+}
+
+// countsSent records the hold counts of a command that is about to be sent.
+func (c *claim) countsSent(holds counts) { c.sent, c.countsDueAt = holds, time.Time{} }
+
+// deferCounts records the counts after a re-entry has begun or ended. It returns when they need an update, which is at the
+// latest at the given time, or the zero time if they need none.
+func (c *claim) deferCounts(holds counts, at time.Time) time.Time {
+	if holds == c.sent {
+		c.countsDueAt = time.Time{}
+	} else if c.countsDueAt.IsZero() {
+		c.countsDueAt = at
+	}
+	return c.countsDueAt
+}
 
 // keyLastsUntil records a time until which the key is known to exist.
 func (c *claim) keyLastsUntil(t time.Time) { c.keyExpiry = latest(c.keyExpiry, t) }

@@ -60,12 +60,11 @@
 // Shared reads (readers.go). One acquire asks for all waiting readers. If a reply shows no waiting writer, then for one
 // time slice a reader that arrives while a command is in flight gets its hold in memory.
 //
-// Local re-entry (reentry.go). A nested hold needs no command unless it lasts 10 ms or becomes the oldest hold. The
-// re-entry waits for Redis if it has a fixed lease or a minimum hold time, if the enclosing hold has a fixed lease, or
-// if it belongs to a read-write lock. Beyond 100 levels of nesting, releasing a nested hold doesn't wait for Redis,
-// unless the hold has a fixed lease or a minimum hold time.
+// A handoff and a joining reader need at least half of the lease left, and neither happens with WithReplicas.
 //
-// Every grant in memory needs at least half of the lease left, and none is made with WithReplicas.
+// Local re-entry (reentry.go). Under a renewed hold, a re-entry waits for Redis neither to begin nor to end, unless it asks
+// for a lease, a minimum hold time or the first fencing token, or a Detach is in flight. The release of the last write hold
+// waits. Every command carries all live holds, and an update follows if the counts have differed for 10 ms.
 //
 // # Adding a rule for one hold
 //
@@ -160,7 +159,6 @@
 // A grant (grant.go):
 //
 //	pending → active             Redis confirms the re-entry
-//	local → active               after reentrySyncDelay, or when it becomes the oldest grant
 //	any → ended                  release, Detach, expiry, its limit, loss, a failed re-entry, Close
 //
 // A ticket (ticket.go):

@@ -18,13 +18,12 @@ type grantState uint8
 
 const (
 	grantPending grantState = iota // a re-entry that Redis must confirm; no caller has it yet
-	grantLocal                     // a re-entry that Redis doesn't count yet
 	grantActive                    // counted in Redis, or about to be
 	grantEnded                     // grant.cause says why
 )
 
 func (s grantState) String() string {
-	return [...]string{grantPending: "pending", grantLocal: "local", grantActive: "active", grantEnded: "ended"}[s]
+	return [...]string{grantPending: "pending", grantActive: "active", grantEnded: "ended"}[s]
 }
 
 // grant is one hold, as the entry knows it. Every grant begins in addGrantLocked and ends in endGrantLocked.
@@ -98,8 +97,8 @@ func (e *entry) addGrantLocked(now time.Time, req *request, parent *grant, token
 }
 
 // addGrantInMemoryLocked creates a grant that relies on the claim's renewed lease.
-func (e *entry) addGrantInMemoryLocked(now time.Time, req *request, parent *grant, state grantState) *grant {
-	g := e.addGrantLocked(now, req, parent, e.tokenForLocked(req), state)
+func (e *entry) addGrantInMemoryLocked(now time.Time, req *request, parent *grant) *grant {
+	g := e.addGrantLocked(now, req, parent, e.tokenForLocked(req), grantActive)
 	g.useLease(e.claim.renewedLease)
 	return g
 }
@@ -119,7 +118,7 @@ func (g *grant) useLease(l *heldLease) {
 // attachLeaseLocked activates a grant that Redis has confirmed, and gives it its lease and minimum hold time.
 // The lease is the TTL in the reply, counted from sentAt.
 func (e *entry) attachLeaseLocked(g *grant, req *request, sentAt time.Time, res result) {
-	e.grants.activate(g)
+	g.state = grantActive
 	e.grants.reserve(g, req.resume.reservedUntil)
 	if req.minHold > 0 && !req.minHoldDeferred {
 		e.grants.reserve(g, res.serverTime.add(req.minHold))
@@ -182,16 +181,15 @@ func (e *entry) endGrantLocked(g *grant, cause error) (previous grantState) {
 	return previous
 }
 
-// releaseGrantLocked ends a grant because its holder releases it, and returns its previous state. The hold is
+// releaseGrantLocked ends a grant because its holder releases it. The hold is
 // over whatever Redis replies, and the next waiter may get the lock by a local handoff.
-func (e *entry) releaseGrantLocked(now time.Time, g *grant) (previous grantState) {
-	previous = e.endGrantLocked(g, errs.ErrReleased)
+func (e *entry) releaseGrantLocked(now time.Time, g *grant) {
+	e.endGrantLocked(g, errs.ErrReleased)
 	e.observeHoldLocked(now, g)
 	e.tryHandoffLocked(now, g)
 	e.stopLeaseIfUnusedLocked(g.lease)
 	e.recordEndLocked(g, errs.GivenBack)
 	e.cancelContextLocked(g, errs.ErrReleased)
-	return previous
 }
 
 // cancelContextLocked cancels the context of a hold, if it has one, as soon as the mutex is released.

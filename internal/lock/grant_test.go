@@ -57,8 +57,8 @@ func TestShortenedReentryLeaseIsToppedUp(t *testing.T) {
 	})
 }
 
-// Redis must count it however recent it is, and its Unlock needs a confirmation.
-func TestLocalReentryBecomesActiveWhenItIsTheOnlyHold(t *testing.T) {
+// Redis must count it however recent it is, and no hold around it could report a loss.
+func TestReentryThatOutlivesItsOuterHoldIsConfirmedAtItsRelease(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		outer := s.mustLock(t, t.Context())
 		inner := s.mustLock(t, outer.Context())
@@ -72,21 +72,22 @@ func TestLocalReentryBecomesActiveWhenItIsTheOnlyHold(t *testing.T) {
 func TestEndedGrantIsHandledByItsPreviousState(t *testing.T) {
 	runScenarios(t, []scenario{
 		{
-			name:  "the release of a local grant sends no command",
+			name:  "the release of a short re-entry sends no command",
 			given: "lock a; reply ok",
 			steps: []step{
-				{"lock b in=a", "", "claim=owned(w1 r0) grants=[write:active write:local]", "lock b: ok"},
+				{"lock b in=a", "", "claim=owned(w1 r0) grants=[write:active write:active]", "lock b: ok"},
 				{"unlock b", "", "claim=owned(w1 r0) grants=[write:active]", "unlock b: ok"},
 			},
 		},
 		{
-			name:  "the release of an active grant sends an update",
+			name:  "the lower count after a long re-entry is put off like the higher one",
 			given: "lock a; reply ok; lock b in=a",
 			steps: []step{
 				{"sleep 10ms", "update #1 w2 30s", "claim=owned(w1 r0) grants=[write:active write:active]", ""},
 				{"reply ok", "", "claim=owned(w2 r0) grants=[write:active write:active]", ""},
-				{"unlock b", "update #1 w1 30s", "claim=owned(w2 r0) grants=[write:active] pending=[release]", ""},
-				{"reply ok", "", "claim=owned(w1 r0) grants=[write:active]", "unlock b: ok"},
+				{"unlock b", "", "claim=owned(w2 r0) grants=[write:active]", "unlock b: ok"},
+				{"sleep 10ms", "update #1 w1 30s", "claim=owned(w2 r0) grants=[write:active]", ""},
+				{"reply ok", "", "claim=owned(w1 r0) grants=[write:active]", ""},
 			},
 		},
 		{

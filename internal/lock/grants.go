@@ -12,8 +12,7 @@ import (
 type grantSet struct {
 	roster[*grant] // oldest first
 
-	live  counts
-	local counts // those among live that Redis doesn't count yet
+	live counts
 	// epoch changes when a grant ends before one that is nested in it, which invalidates every grant.chain.
 	epoch uint64
 	index *grantIndex // nil until a grant needs it
@@ -25,7 +24,6 @@ type grantIndex struct {
 	enclosed  roster[*grant]  // their context derives from a hold of any lock
 	fenced    roster[*grant]  // they have a fencing token
 	reserving roster[*grant]  // they have a minimum hold time
-	unsynced  roster[*grant]  // they began as grantLocal, within the last reentrySyncDelay
 }
 
 func (s *grantSet) len() int { return s.live.total() }
@@ -47,10 +45,6 @@ func (s *grantSet) add(g *grant) {
 	}
 	s.push(g)
 	s.live[g.kind.Mode]++
-	if g.state == grantLocal {
-		s.local[g.kind.Mode]++
-		s.ensureIndex().unsynced.push(g)
-	}
 	if o := g.scope.Owner; o != nil {
 		s.ensureIndex().byOwner.push(o.ID(), g)
 	}
@@ -62,27 +56,15 @@ func (s *grantSet) add(g *grant) {
 	}
 }
 
-// activate makes a live grant count in Redis.
-func (s *grantSet) activate(g *grant) {
-	if g.state == grantLocal {
-		s.local[g.kind.Mode]--
-	}
-	g.state = grantActive
-}
-
 // end removes a live grant.
 func (s *grantSet) end(g *grant) {
 	if g.isParent && g != s.last() {
 		s.epoch++
 	}
-	s.activate(g)
 	g.state = grantEnded
 	s.live[g.kind.Mode]--
 	if o := g.scope.Owner; o != nil {
 		s.index.byOwner.prune(o.ID())
-	}
-	if oldest := s.first(); oldest != nil && oldest.state == grantLocal {
-		s.activate(oldest) // the count in Redis must not fall to zero
 	}
 }
 

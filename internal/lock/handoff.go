@@ -53,7 +53,7 @@ func (e *entry) tryHandoffLocked(now time.Time, released *grant) {
 		return
 	}
 	e.claim.handedOff(w.req.kind)
-	e.finishWaiterLocked(w, e.addGrantInMemoryLocked(now, &w.req, nil, grantActive), nil)
+	e.finishWaiterLocked(w, e.addGrantInMemoryLocked(now, &w.req, nil), nil)
 }
 
 // handoffCommandLocked returns an acquire that passes a claim without grants to the next caller, or nil if the

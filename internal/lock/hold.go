@@ -207,9 +207,12 @@ func (e *entry) releaseAndUnlock(ctx context.Context, now time.Time, g *grant, c
 		e.endMarginLocked(now, g) // its holder has stopped
 		return g.endedError(now)
 	}
-	isDeep := e.isDeepLocked(g)
-	if counted := e.releaseGrantLocked(now, g) != grantLocal; !counted || isDeep {
-		if counted || e.waiterCountLocked() > 0 { // to store the count, or because a sibling may re-enter now
+	inMemory := e.endsInMemoryLocked(g)
+	e.releaseGrantLocked(now, g)
+	if inMemory {
+		e.deferCountsLocked(now)
+		if e.waiterCountLocked() > 0 { // a sibling may re-enter now, even if the sender waits for a reply
+			e.admitLocked(now)
 			e.wakeSenderLocked()
 		}
 		e.unlock()
@@ -218,8 +221,7 @@ func (e *entry) releaseAndUnlock(ctx context.Context, now time.Time, g *grant, c
 	}
 	op := e.addOpLocked(newReleaseOp(g))
 	if canceled { // an inline send would add its timeout to the grace period
-		e.wakeSenderLocked()
-		e.unlock()
+		e.wakeSenderAndUnlock()
 	} else {
 		e.sendAndUnlock()
 	}

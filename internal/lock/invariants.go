@@ -40,15 +40,9 @@ func (e *entry) checkInvariantsLocked() error {
 
 // checkGrantsLocked compares the counts of the grants and their leases with the grants themselves.
 func (e *entry) checkGrantsLocked() error {
-	if g := e.grants.first(); g != nil && g.state == grantLocal {
-		return errors.New("Redis doesn't count the oldest grant") //nolint:staticcheck // a proper name
-	}
-	var live, local, lapsed counts
+	var live, lapsed counts
 	for g := range e.grants.all() {
 		live[g.kind.Mode]++
-		if g.state == grantLocal {
-			local[g.kind.Mode]++
-		}
 		if g.lease.stopped || g.lease.users[g.kind.Mode] <= 0 {
 			return errors.New("a live grant has a lease that doesn't count it")
 		}
@@ -59,7 +53,7 @@ func (e *entry) checkGrantsLocked() error {
 			return errors.New("a live grant is listed as lapsed")
 		}
 	}
-	if live != e.grants.live || local != e.grants.local || lapsed != e.lapsed.counts() {
+	if live != e.grants.live || lapsed != e.lapsed.counts() {
 		return errors.New("the grants are miscounted")
 	}
 	return nil

@@ -34,7 +34,6 @@ func TestCheckInvariantsDetectsEachViolation(t *testing.T) {
 	}{
 		{"live grant without a claim", func(e *entry) { e.claim, e.lapsed = claim{}, nil }, "without an owned claim"},
 		{"lapsed grant without a claim", func(e *entry) { e.claim, e.grants = claim{}, grantSet{} }, "without an owned claim"},
-		{"oldest grant is local", func(e *entry) { e.grants.first().state = grantLocal }, "oldest grant"},
 		{"ended grant is counted", func(e *entry) { e.grants.last().state = grantEnded }, "grants are miscounted"},
 		{"live grant on a stopped lease", func(e *entry) { e.grants.last().lease.stopped = true }, "a lease that doesn't count it"},
 		{"lapsed grant is live", func(e *entry) { e.lapsed.first().state = grantActive }, "listed as lapsed"},

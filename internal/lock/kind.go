@@ -48,6 +48,8 @@ type Kind struct {
 	// HeldQuery returns the query for whether holderID holds the lock in this mode. It does if the result is a positive
 	// number, or the ID of the kind. An empty holderID matches any holder. HeldQuery is nil with SharesWithStrings.
 	HeldQuery func(key, holderID string) script.Query
+	// Writer is the write side of a read lock, and nil for other kinds.
+	Writer *Kind
 
 	// ExtraKeys returns the other keys that the scripts use, for error texts. It may be nil.
 	ExtraKeys func(key string) []string

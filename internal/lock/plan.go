@@ -105,7 +105,7 @@ func (e *entry) planLocked(now time.Time) (*command, time.Time) {
 			return c, time.Time{}
 		}
 		return e.releaseCommandLocked(now), time.Time{}
-	case state == claimOwned && e.needsUpdateLocked():
+	case state == claimOwned && e.needsUpdateLocked(now):
 		if now.Before(e.active.updateAt) {
 			return nil, e.active.updateAt
 		}
@@ -154,8 +154,9 @@ func (e *entry) takeoverLocked(now time.Time) *waiter {
 }
 
 // needsUpdateLocked reports whether Redis has yet to confirm an operation or the current hold counts.
-func (e *entry) needsUpdateLocked() bool {
-	return len(e.pending) > 0 || e.countsToSyncLocked() != e.claim.synced
+func (e *entry) needsUpdateLocked(now time.Time) bool {
+	isDeferred := now.Before(e.claim.countsDueAt) && e.claim.synced != unknownCounts
+	return len(e.pending) > 0 || e.holdsLocked() != e.claim.synced && !isDeferred
 }
 
 // updateCommandLocked makes a command that stores the current hold counts and leases.
@@ -170,6 +171,7 @@ func (e *entry) updateCommandLocked(now time.Time) *command {
 		}
 	}
 	e.claim.leaseRequested(c.args.Lease)
+	e.claim.countsSent(c.args.counts())
 	return c
 }
 
@@ -186,7 +188,7 @@ func (e *entry) releaseCommandLocked(now time.Time) *command {
 // argsLocked describes the lock as it is held now.
 func (e *entry) argsLocked(now time.Time, kind *Kind) Args {
 	e.trimSharedLeaseLocked(now)
-	holds := e.countsToSyncLocked()
+	holds := e.holdsLocked()
 	args := Args{
 		Key:      e.id.key,
 		Channel:  kind.Channel(e.id.key),
@@ -206,6 +208,3 @@ func (e *entry) argsLocked(now time.Time, kind *Kind) Args {
 	args.raiseLease(e.untilServerTime(now, e.reservedUntilLocked(now)))
 	return args
 }
-
-// countsToSyncLocked returns the hold counts that Redis should have.
-func (e *entry) countsToSyncLocked() counts { return e.holdsLocked().minus(e.grants.local) }

@@ -17,7 +17,7 @@ import (
 // IsLocked reports whether anybody holds the lock. Without an answer, it reports whether this client holds the lock,
 // together with the error.
 func (l *Lock) IsLocked(ctx context.Context) (bool, error) {
-	locked, err := l.isHeldBy(ctx, "")
+	locked, err := l.isHeldAs(ctx, l.kind, "")
 	if isUnanswered(err) {
 		return l.isLockedLocally(), err
 	}
@@ -40,14 +40,14 @@ func (l *Lock) isLockedLocally() bool {
 	return live[l.kind.Mode] > 0 && (l.kind.Mode == Write || live[Write] == 0)
 }
 
-// isHeldBy reports whether holderID holds the lock in Redis. An empty holderID matches any holder.
-func (l *Lock) isHeldBy(ctx context.Context, holderID string) (bool, error) {
-	if l.kind.SharesWithStrings {
+// isHeldAs reports whether holderID holds the lock in Redis, in the mode of kind. An empty holderID matches any holder.
+func (l *Lock) isHeldAs(ctx context.Context, kind *Kind, holderID string) (bool, error) {
+	if kind.SharesWithStrings {
 		holders, isString, err := l.holders(ctx, "query")
 		return slices.Contains(holders, holderID) || holderID == "" && (isString || len(holders) > 0), err
 	}
-	value, err := l.obj.Read(ctx, "query", l.kind.HeldQuery(l.obj.RedisKey(), holderID))
-	return value.N > 0 || value.Text == l.kind.ID, err
+	value, err := l.obj.Read(ctx, "query", kind.HeldQuery(l.obj.RedisKey(), holderID))
+	return value.N > 0 || value.Text == kind.ID, err
 }
 
 // HoldCount returns the number of nested holds that ctx belongs to. It counts them in memory, and checks in
@@ -61,30 +61,46 @@ func (l *Lock) HoldCount(ctx context.Context, site hold.CallSite) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	count, holderID := l.localCount(scope)
-	if count == 0 {
+	local := l.localHolds(scope)
+	if local.count == 0 {
 		l.warnOverlookedHold(scope, site)
 		return 0, l.obj.ValidateOpen(ctx, "query")
 	}
-	switch held, err := l.isHeldBy(ctx, holderID); {
+	switch held, err := l.confirm(ctx, local); {
 	case held:
-		return count, nil
+		return local.count, nil
 	case isUnanswered(err):
-		count, _ = l.localCount(scope) // the lease may have ended meanwhile
-		return count, err
+		return l.localHolds(scope).count, err // the lease may have ended meanwhile
 	default:
 		return 0, err
 	}
 }
 
-// localCount returns how many live holds scope belongs to, and their holder ID.
-func (l *Lock) localCount(scope *owner.Scope) (count int, holderID string) {
+// localHolds is what this client knows of the live holds that a scope belongs to.
+type localHolds struct {
+	count    int
+	holderID string
+	mayWrite bool // Redis may have the holder as a writer
+}
+
+func (l *Lock) localHolds(scope *owner.Scope) localHolds {
 	e := l.ref()
 	defer e.unref()
 	e.lock()
 	defer e.unlock()
 	e.expireLocked(time.Now())
-	return e.holdCountLocked(scope, l.kind.Mode), e.claim.holderID
+	return localHolds{e.holdCountLocked(scope, l.kind.Mode), e.claim.holderID, e.grants.live[Write] > 0 || e.claim.synced[Write] != 0}
+}
+
+// confirm reports whether Redis has the holder of local. A read inside a write may reach Redis as late as the end of the
+// write, so the write is asked for first.
+func (l *Lock) confirm(ctx context.Context, local localHolds) (bool, error) {
+	if writer := l.kind.Writer; writer != nil && local.mayWrite {
+		if held, err := l.isHeldAs(ctx, writer, local.holderID); held || err != nil {
+			return held, err
+		}
+	}
+	return l.isHeldAs(ctx, l.kind, local.holderID)
 }
 
 // TTL returns the key's time to live: 0 if it doesn't exist, negative if it has no expiry.

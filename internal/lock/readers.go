@@ -56,7 +56,7 @@ func (e *entry) joinReadersLocked(now time.Time, req *request) *grant {
 	case e.transfer != nil || e.isClosing() || !e.leaseIsFreshLocked(now):
 		return nil
 	}
-	g := e.addGrantInMemoryLocked(now, req, e.liveEnclosingLocked(&req.scope), grantActive)
+	g := e.addGrantInMemoryLocked(now, req, e.liveEnclosingLocked(&req.scope))
 	e.wakeSenderLocked()
 	return g
 }

@@ -7,18 +7,12 @@ import (
 	"github.com/holdfast-go/holdfast/internal/owner"
 )
 
-// reentrySyncDelay is how long a local re-entry lasts before Redis counts it. A shorter one costs no command.
+// Under a renewed hold, a re-entry waits for Redis neither to begin nor to end, unless it asks for something new. The hold
+// around it already excludes other clients, and reports a loss. Redis gets the count in the background.
+
+// reentrySyncDelay is how long re-entries may leave another count than Redis has. A short re-entry then costs no command,
+// and the release of the outer hold doesn't queue behind an update.
 const reentrySyncDelay = 10 * time.Millisecond
-
-// confirmedDepth is how many nested holds wait for Redis when they are released. Deeper ones end in memory, so that
-// a recursion doesn't cost a round trip per level. The holds around them report a loss.
-const confirmedDepth = 100
-
-// isDeepLocked reports whether a live grant lies beyond confirmedDepth, and has no lease or minimum hold time
-// of its own.
-func (e *entry) isDeepLocked(g *grant) bool {
-	return g.lease.isRenewed() && g.reservedUntil == 0 && e.grants.chainCounts(g)[g.kind.Mode] > confirmedDepth
-}
 
 // canGrantLocked reports whether the local holds allow a grant to a call from scope. They do if every hold that
 // conflicts with mode encloses the call. parent is the innermost enclosing hold, or nil. The error is ErrUpgrade
@@ -83,34 +77,39 @@ func (e *entry) reenterLocallyLocked(now time.Time, req *request, parent *grant)
 	switch {
 	case !e.canReenterLocked(req):
 		return nil
-	case req.kind.sharesHolderID(): // Redis must know readers from writers
-		return nil
 	case !req.autoRenew || req.minHold > 0: // it needs a TTL of its own
 		return nil
-	case parent.state == grantPending || parent.lease != e.claim.renewedLease || !e.leaseIsFreshLocked(now):
+	case parent.state == grantPending || parent.lease != e.claim.renewedLease:
 		return nil
 	}
-	g := e.addGrantInMemoryLocked(now, req, parent, grantLocal)
-	e.setTimerLocked(now, now.Add(reentrySyncDelay))
+	g := e.addGrantInMemoryLocked(now, req, parent)
+	e.deferCountsLocked(now)
 	return g
 }
 
-// syncReentriesLocked activates the local re-entries that have lasted for reentrySyncDelay.
-func (e *entry) syncReentriesLocked(now time.Time) {
-	if e.grants.index == nil {
-		return
+// endsInMemoryLocked reports whether the release of a live grant needn't wait for Redis.
+func (e *entry) endsInMemoryLocked(g *grant) bool {
+	outer := g.parent.nearestLive()
+	_, isExtended := g.lease.extended[g]
+	isLastWrite := g.kind.Mode == Write && e.grants.live[Write] == 1 // its release lets other clients read
+	return outer != nil && outer.lease == g.lease && g.lease.isRenewed() && g.reservedUntil == 0 && !isExtended && !isLastWrite
+}
+
+// deferCountsLocked puts off the update for a re-entry that has begun or ended in memory.
+func (e *entry) deferCountsLocked(now time.Time) {
+	if at := e.claim.deferCounts(e.holdsLocked(), now.Add(reentrySyncDelay)); !at.IsZero() {
+		e.setTimerLocked(now, at)
 	}
-	unsynced := &e.grants.index.unsynced
-	for g := unsynced.first(); g != nil; g = unsynced.first() {
-		if at := g.since.Add(reentrySyncDelay); now.Before(at) {
-			e.setTimerLocked(now, at)
-			break
-		}
-		unsynced.dropFirst()
-		if g.state == grantLocal {
-			e.grants.activate(g)
-			e.wakeSenderLocked()
-		}
+}
+
+// syncCountsLocked wakes the sender if an update that was put off is due.
+func (e *entry) syncCountsLocked(now time.Time) {
+	switch at := e.claim.countsDueAt; {
+	case at.IsZero():
+	case now.Before(at):
+		e.setTimerLocked(now, at)
+	default:
+		e.wakeSenderLocked()
 	}
 }
 

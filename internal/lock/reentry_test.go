@@ -130,9 +130,6 @@ func TestReentryIsSyncedOnlyAfterItsOwnDelay(t *testing.T) {
 		time.Sleep(time.Microsecond)
 		synctest.Wait()
 		require.Equal(t, before+1, s.sent())
-		require.Equal(t, 2, s.lastCount())
-		time.Sleep(reentrySyncDelay)
-		synctest.Wait()
 		require.Equal(t, 3, s.lastCount())
 	})
 }
@@ -171,6 +168,7 @@ func TestShortHoldsOfSiblingsSendNoCommand(t *testing.T) {
 			time.Sleep(first)
 			require.NoError(t, ahead.Unlock(t.Context()))
 			require.NoError(t, siblings.Wait())
+			time.Sleep(2 * reentrySyncDelay)
 			require.Equal(t, commands, s.sent()-before)
 		})
 	}
@@ -294,22 +292,24 @@ func TestNestingBeyondTheLimitIsInvalid(t *testing.T) {
 	})
 }
 
-func TestDeepHoldsEndInMemory(t *testing.T) {
+func TestNestedHoldsEndInMemoryAndTheOuterHoldReportsALoss(t *testing.T) {
+	const depth = 200
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		ctx := owner.With(t.Context(), owner.Named("7"))
-		for range 2 * confirmedDepth {
+		for range depth {
 			s.mustLock(t, ctx)
 		}
 		time.Sleep(2 * reentrySyncDelay)
-		require.Equal(t, 2*confirmedDepth, s.lastCount())
+		require.Equal(t, depth, s.lastCount())
 		s.setFault(delayCommand)
-		start := time.Now()
-		for range confirmedDepth {
+		before, start := s.sent(), time.Now()
+		for range depth - 1 {
 			require.NoError(t, s.lock(s.plain).Unlock(ctx))
 		}
 		require.Zero(t, time.Since(start))
 		time.Sleep(time.Second)
-		require.Equal(t, confirmedDepth, s.lastCount())
+		require.Equal(t, 1, s.lastCount())
+		require.Equal(t, before+1, s.sent())
 		s.holdElsewhere(time.Minute)
 		require.ErrorIs(t, s.lock(s.plain).Unlock(ctx), errs.ErrLost)
 	})

@@ -87,6 +87,11 @@ func (e *entry) sendAndUnlock() {
 	if inline && e.svc.Tasks.Do(e.sendInlineAndUnlock) {
 		return
 	}
+	e.wakeSenderAndUnlock()
+}
+
+// wakeSenderAndUnlock is sendAndUnlock for a caller that must not block.
+func (e *entry) wakeSenderAndUnlock() {
 	e.wakeSenderLocked()
 	e.unlock()
 }

@@ -42,7 +42,7 @@ func (e *entry) onTimer() {
 	if e.limits != nil {
 		e.expireLocked(now)
 	}
-	e.syncReentriesLocked(now)
+	e.syncCountsLocked(now)
 }
 
 // scheduleClosedCheckLocked runs checkClosed once per poll interval while a local hold blocks the waiters.

@@ -27,10 +27,10 @@ func TestEachUnconfirmedOpTimesOutAtItsOwnTime(t *testing.T) {
 		}
 		go timed(func() error { return h.Extend(t.Context(), time.Minute) })
 		time.Sleep(700 * time.Millisecond)
-		inner, err := l.Lock(h.Context())
+		_, err = l.Lock(h.Context())
 		require.NoError(t, err)
 		time.Sleep(700 * time.Millisecond)
-		go timed(func() error { return inner.Unlock(t.Context()) })
+		go timed(func() error { return h.Unlock(t.Context()) })
 		require.Equal(t, s.CommandTimeout, <-took)
 		require.Equal(t, s.CommandTimeout, <-took)
 	})

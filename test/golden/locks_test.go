@@ -23,6 +23,7 @@ func reentrantLock(s *stage) {
 	s.counted("2")
 	s.Look("lock again")
 	s.ok(l.Unlock(s.as(1)))
+	s.counted("1")
 	s.Look("unlock (1 left)")
 	s.ok(l.Unlock(s.as(1)))
 	s.Look("unlock (0 left)")

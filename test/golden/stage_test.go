@@ -56,15 +56,16 @@ func (s *stage) yes(did bool, err error) {
 	require.True(s, did)
 }
 
-// counted waits until Redis has the given hold count for lock n. A re-entry reaches Redis a moment later.
-func (s *stage) counted(holds string) {
+// counted waits until the hash of lock n has the given values. The count of a re-entry reaches Redis a moment later.
+func (s *stage) counted(values ...string) {
 	s.Helper()
 	rdb := redistest.For(s).Client(s)
 	redistest.Eventually(s, func() bool {
-		counts, err := rdb.HVals(s.Context(), "n").Result()
+		found, err := rdb.HVals(s.Context(), "n").Result()
 		s.ok(err)
-		return slices.Equal(counts, []string{holds})
-	}, "Redis never heard of a re-entry")
+		slices.Sort(found)
+		return slices.Equal(found, values)
+	}, "Redis never got the count of a re-entry")
 }
 
 var thread = regexp.MustCompile(`<client>:(\d+):\d+`)

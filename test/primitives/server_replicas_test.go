@@ -87,31 +87,24 @@ func TestReplicasConfirm(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	srv.StartReplica(t)
-	for n, scripts := range []int{0: 2, 1: 4} { // with replicas a re-entry needs a round trip too
+	for n := range int64(2) {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			var sent redistest.CommandCounter
 			rdb := srv.Client(t, withoutRetries)
 			rdb.AddHook(&sent)
 			var opts []holdfast.Option
 			if n > 0 {
-				opts = append(opts, holdfast.WithReplicas(n, longAckTime))
+				opts = append(opts, holdfast.WithReplicas(1, longAckTime))
 			}
 			l := newClient(t, rdb, opts...).Lock(t.Name())
-			ctx := holdfast.WithOwner(t.Context())
-			cycle := func() error {
-				return l.Do(ctx, func(ctx context.Context) error { return l.Do(ctx, func(context.Context) error { return nil }) })
-			}
-			require.NoError(t, cycle()) // loads the scripts
+			nothing := func(context.Context) error { return nil }
+			require.NoError(t, l.Do(t.Context(), nothing)) // loads the scripts
 			sent.Reset()
-			outer, err := l.Lock(ctx)
-			require.NoError(t, err)
-			inner, err := l.TryLock(ctx, holdfast.Wait(redistest.Hang))
-			require.NoError(t, err)
-			require.NoError(t, inner.Unlock(ctx))
-			require.NoError(t, outer.Unlock(ctx))
-			require.Equal(t, map[string]int64{"evalsha": int64(scripts), "wait": int64(2 * n)},
-				map[string]int64{"evalsha": sent.Count("evalsha"), "wait": sent.Count("wait")})
-			require.Equal(t, int64(scripts+2*n), sent.Total())
+			require.NoError(t, l.Do(t.Context(), nothing))
+			scripts := sent.Count("evalsha", "eval") // more than two if the lease is topped up after a slow acquire
+			require.GreaterOrEqual(t, scripts, int64(2))
+			require.Equal(t, n*(scripts-1), sent.Count("wait"), "all but the release wait for the replica")
+			require.Equal(t, scripts+sent.Count("wait"), sent.Total())
 		})
 	}
 }
@@ -138,8 +131,9 @@ func TestUnreplicatedAcquisitionIsUndone(t *testing.T) {
 			bounded, cancel := context.WithTimeout(ctx, redistest.Hang)
 			defer cancel()
 
-			// A failed re-entry doesn't affect the enclosing hold.
-			_, err = l.Lock(bounded)
+			// Only a re-entry that asks for something new needs the replica. Its failure doesn't affect the enclosing hold.
+			require.NoError(t, l.Do(bounded, func(context.Context) error { return nil }))
+			_, err = l.Lock(bounded, holdfast.Lease(time.Minute))
 			requireNotReplicated(t, err, 0, 1)
 			require.Equal(t, map[string]string{outer.Owner(): "1"}, rdb.HGetAll(t.Context(), t.Name()).Val())
 			require.NoError(t, outer.Context().Err())
@@ -291,8 +285,8 @@ func TestReplicasOnACluster(t *testing.T) {
 		require.NoError(t, err)
 		holds = append(holds, h)
 	}
-	reenter := func(i int) error {
-		return c.Lock(names[i]).Do(holds[i].Context(), func(context.Context) error { return nil })
+	reenter := func(i int) error { // with a lease of its own, which the replica must acknowledge
+		return c.Lock(names[i]).Do(holds[i].Context(), func(context.Context) error { return nil }, holdfast.Lease(lease))
 	}
 	resume := pauseReplica(t, nodes[1], replicas[1])
 	requireNotReplicated(t, reenter(1), 0, 1)
