@@ -145,8 +145,9 @@ var ErrNoPubSub = errs.ErrNoPubSub
 //	Free      int64          number of permits that were free; 0 for a lock
 //	Unset     bool           the semaphore was never set, or has expired or been deleted
 //	Note      string         what else is known about the cause, for people to read; usually empty
+//	Member    string         name of the busy member of a multi lock; empty for other primitives
 //
-// For a multi lock, Name is the names of all members, joined by commas.
+// For a multi lock, Name is the names of all members, joined by commas. If multi locks are nested, Member is the single lock.
 // For permits, Remaining is the time until enough of them may have expired. Holder has the prefix "done." while a
 // released lock stays reserved for its minimum hold time.
 type NotAcquiredError = errs.NotAcquiredError

@@ -25,6 +25,9 @@ type NotAcquiredError struct {
 	Unset bool
 	// Note is what else is known about the cause, for people to read. It is usually empty.
 	Note string
+	// Member is the name of the busy lock if Name is that of a multi lock, and otherwise empty. If multi locks are nested, it
+	// names the single lock.
+	Member string
 }
 
 // WithNote adds a note to the text of err, if err matches ErrNotAcquired. A *NotAcquiredError keeps its type.

@@ -24,6 +24,7 @@ type Options struct {
 	UseBy           time.Time     // see the option
 	CallEnd         time.Time     // of a member: when the whole call gives up; see throttle.Work
 	Continues       bool          // see the option
+	Unreported      bool          // see the option
 	Inner           bool          // see Subject.Inner
 	Role            Role
 	CallSite        CallSite // 0 if the user called the lock directly
@@ -66,6 +67,9 @@ func (o *Options) ForMember() []Option {
 	}
 	if o.Inner {
 		opts = append(opts, func(o *Options) { o.Inner = true })
+	}
+	if o.Unreported {
+		opts = append(opts, Unreported)
 	}
 	if o.Role != Ordinary {
 		opts = append(opts, As(o.Role))
@@ -110,6 +114,10 @@ func UseBy(t time.Time) Option {
 // Continues tells a lock that its caller has had its turn, as with the first member of a multi lock. Its attempt
 // then isn't held back as new work.
 func Continues(o *Options) { o.Continues = true }
+
+// Unreported keeps a short wait out of the reports. A multi lock ends it by itself and releases its other members, so it is
+// no part of a deadlock.
+func Unreported(o *Options) { o.Unreported = true }
 
 // Apply applies the options that aren't nil to target, and returns target.
 func Apply[T any, O ~func(*T)](target *T, opts []O) *T {

@@ -3,11 +3,9 @@ package lock
 import (
 	"cmp"
 	"context"
-	"errors"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/core"
-	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/owner"
@@ -100,6 +98,7 @@ func (l *Lock) newRequest(ctx context.Context, site hold.CallSite, opts []hold.O
 		deadline:        sched.DeadlineOf(ctx, now, o.UseBy),
 		work:            work,
 		role:            o.Role,
+		unreported:      o.Unreported,
 		inner:           o.Inner,
 		reenters:        l.svc.Observe != nil && l.Encloses(scope),
 		callSite:        cmp.Or(o.CallSite, site),
@@ -108,50 +107,15 @@ func (l *Lock) newRequest(ctx context.Context, site hold.CallSite, opts []hold.O
 }
 
 // acquire runs a request and reports it to the observer.
-func (l *Lock) acquire(ctx context.Context, req *request) (result hold.Impl, err error) {
-	e := l.ref()
-	defer e.unref()
-	var tracker *core.Tracker
-	var blocker string
-	var granted *grant
-	if l.svc.Observe != nil {
-		isReported := false
-		defer func() {
-			if granted != nil && (result == nil || !isReported) { // a hook has called runtime.Goexit, so nobody gets the hold
-				l.svc.WarnUnreleased(l.Name(), e.release(context.WithoutCancel(ctx), granted))
-			}
-		}()
-		about := req.subject(l.Name())
-		about.Context = ctx
-		endAcquire := l.svc.BeginAcquire(about)
-		defer func() {
-			endAcquire(cmp.Or(blocker, errs.HolderIn(err)), err, tracker)
-			isReported = true
-		}()
-	}
-	if err := l.svc.Waits.CheckCanceled(ctx, e.name); err != nil {
-		return nil, err
-	}
-	g, w, err := e.submit(req)
-	if w != nil {
-		g, err = e.waitForGrant(ctx, w)
-		blocker = w.blocker
-	}
-	if p, ok := errors.AsType[backoffPanic](err); ok {
-		panic(p.value)
-	}
-	if err != nil {
-		options := hold.Options{Wait: req.maxWait, Inner: req.inner}
-		return nil, options.Explain(l.explain(ctx, err))
-	}
-	granted, tracker = g, g.tracker
-	h := e.newHold(tracker.Enter(ctx), g, req)
-	h.SetLimit(hold.NewLimit(req.maxHold))
-	return h, nil
+func (l *Lock) acquire(ctx context.Context, req *request) (hold.Impl, error) {
+	c := Call{lock: l, req: req, entry: l.ref()}
+	defer c.Close(ctx)
+	c.begin(ctx, (*entry).sendAndUnlock)
+	return c.Finish(ctx)
 }
 
 // submit returns one of three things: a grant that needed no command, a waiter to block on, or an error.
-func (e *entry) submit(req *request) (*grant, *waiter, error) {
+func (e *entry) submit(req *request, sendAndUnlock func(*entry)) (*grant, *waiter, error) {
 	e.lock()
 	now := time.Now()
 	e.expireLocked(now)
@@ -174,7 +138,7 @@ func (e *entry) submit(req *request) (*grant, *waiter, error) {
 	}
 	w := e.enqueueLocked(now, req)
 	if grantable || req.kind.Queue != nil {
-		e.sendAndUnlock()
+		sendAndUnlock(e)
 	} else {
 		e.unlock() // the release of the local hold wakes the sender
 	}

@@ -26,7 +26,9 @@ func (e *entry) reportWaits(s *report.Snapshot) {
 		return
 	}
 	// A quorum reports its own wait, which outlasts its requests to the members.
-	waiters := slices.DeleteFunc(e.active.waiters.list(), func(w *waiter) bool { return !w.req.blocks || w.req.role == hold.QuorumMember })
+	waiters := slices.DeleteFunc(e.active.waiters.list(), func(w *waiter) bool {
+		return !w.req.blocks || w.req.unreported || w.req.role == hold.QuorumMember
+	})
 	hasLongHold := e.grants.len() > 0 && s.IsSlow(e.grants.first().since)
 	if !hasLongHold && !slices.ContainsFunc(waiters, func(w *waiter) bool { return s.IsSlow(w.req.start) }) {
 		return

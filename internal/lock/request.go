@@ -20,6 +20,7 @@ type request struct {
 	autoRenew       bool
 	minHoldDeferred bool // minHold counts from Hold.ReserveFor; see rlock.MayStay
 	role            hold.Role
+	unreported      bool // see hold.Unreported
 	inner           bool // see hold.Subject
 	reenters        bool // likewise; set only if there is an observer
 	nonReentrant    bool

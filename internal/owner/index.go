@@ -3,6 +3,7 @@ package owner
 import (
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 )
 
@@ -33,8 +34,16 @@ type indexEntry struct {
 
 var emptyIndex index
 
+// indexCache keeps the index of a scope.
+type indexCache struct {
+	// mu lets one caller build the index. A query of a multi lock asks for it from a goroutine per member.
+	// It is locked before that of an enclosing scope.
+	mu    sync.Mutex
+	index *index
+}
+
 // CacheIndex makes s and its later copies keep their index. Call it before s is shared.
-func (s *Scope) CacheIndex() { s.cache = new(atomic.Pointer[index]) }
+func (s *Scope) CacheIndex() { s.cache = new(indexCache) }
 
 // index returns the current index of s.Holds.
 func (s *Scope) index() *index {
@@ -44,17 +53,14 @@ func (s *Scope) index() *index {
 	if s.cache == nil {
 		return newIndex(s.Holds).refreshed()
 	}
-	for {
-		cached := s.cache.Load()
-		x := cached
-		if x == nil {
-			x = newIndex(s.Holds)
-		}
-		// All callers must use one result: merging is fast only for indexes that share their memory.
-		if x = x.refreshed(); x == cached || s.cache.CompareAndSwap(cached, x) {
-			return x
-		}
+	s.cache.mu.Lock()
+	defer s.cache.mu.Unlock()
+	if s.cache.index == nil {
+		s.cache.index = newIndex(s.Holds)
 	}
+	// All callers must use one result: merging is fast only for indexes that share their memory.
+	s.cache.index = s.cache.index.refreshed()
+	return s.cache.index
 }
 
 func newIndex(holds []Hold) *index {

@@ -3,7 +3,6 @@ package owner
 import (
 	"context"
 	"fmt"
-	"sync/atomic"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
@@ -16,7 +15,7 @@ type Scope struct {
 	// With clears it, and WithInner keeps it.
 	Holds []Hold
 
-	cache *atomic.Pointer[index] // of Holds; shared by copies, and nil if the index isn't cached
+	cache *indexCache // of Holds; shared by copies, and nil if the index isn't cached
 }
 
 // Hold is a hold that can enclose a scope. It must be comparable.

@@ -3,9 +3,13 @@ package owner
 import (
 	"context"
 	"math/rand/v2"
+	"runtime"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -132,4 +136,32 @@ func TestTrieKeepsKeysWithTheSameHash(t *testing.T) {
 	}
 	both := leaf(1, 1).union(leaf(2, 2), 0).union(leaf(1, 3), 0).union(leaf(2, 1), 0)
 	require.Equal(t, slices.Concat(leaf(1, 3).entries, leaf(2, 2).entries), both.entries)
+}
+
+// yieldingHold lets other goroutines run while an index is built.
+type yieldingHold struct {
+	fakeHold
+	asked *atomic.Int64
+}
+
+func (h *yieldingHold) Scope() *Scope {
+	h.asked.Add(1)
+	runtime.Gosched()
+	return h.scope
+}
+
+// A query of a multi lock looks up each member on a goroutine of its own.
+func TestConcurrentLookupsBuildTheIndexOnce(t *testing.T) {
+	const members = 100
+	var asked atomic.Int64
+	scope := &Scope{}
+	for i := range members {
+		scope = inside(&yieldingHold{fakeHold{scope: scope, lock: i}, &asked})
+	}
+	var lookups sync.WaitGroup
+	for i := range members {
+		lookups.Go(func() { assert.NotNil(t, scope.Nearest(i)) })
+	}
+	lookups.Wait()
+	require.EqualValues(t, members, asked.Load())
 }

@@ -165,7 +165,8 @@ func TestMultiNeverWithoutOneMember(t *testing.T) {
 					start := time.Now()
 					_, err := acquire(s.Ctx, append(opts, holdfast.Wait(wait))...)
 					require.ErrorIs(s, err, holdfast.ErrNotAcquired)
-					s.RequireElapsed(start, max(wait, 0), 4, "refused")
+					// The first contact, m-0, the others, the release of m-2, m-1 again, and the release of m-0.
+					s.RequireElapsed(start, max(wait, 0), 6, "refused")
 					require.Equal(s, []string{"m-1"}, s.keys("m-"))
 				}
 			}

@@ -36,9 +36,15 @@ func TestGoexitOfTheHoldHookLeavesNoLockHeld(t *testing.T) {
 
 func TestGoexitOfTheObserverLeavesNoMemberHeld(t *testing.T) {
 	play(t, func(s scene) {
-		c := exitingAt[holdfast.Acquired](s, 2)
-		onOwnGoroutine(func() { _, _ = c.MultiLock(c.Lock("x"), c.Lock("y")).Lock(s.Ctx) })
-		require.Empty(s, c.Holds())
+		const members = 4
+		for n := range int64(members) {
+			for _, c := range []*holdfast.Client{exitingAt[holdfast.Wanted](s, n+1), exitingAt[holdfast.Acquired](s, n+1)} {
+				onOwnGoroutine(func() { _, _ = c.MultiLock(seats(c, members)...).Lock(s.Ctx) })
+				require.Empty(s, c.Holds())
+				time.Sleep(settle) // attempts in flight are undone in the background
+				require.Empty(s, s.keys("seat"))
+			}
+		}
 	})
 }
 

@@ -1,0 +1,183 @@
+package primitives
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/rlock"
+)
+
+// keepBusy gives each name two callers of its own, which hold it for d, again and again. It returns a function that stops
+// them, and returns their longest wait.
+func (s scene) keepBusy(d time.Duration, names ...string) (stop func() time.Duration) {
+	ctx, cancel := context.WithCancel(s.Ctx)
+	var callers sync.WaitGroup
+	longest := make([]time.Duration, 2*len(names))
+	for i := range longest {
+		l := s.Connect().Lock(names[i/2])
+		callers.Go(func() {
+			for ctx.Err() == nil {
+				start := time.Now()
+				assert.NoError(s, l.Do(s.Ctx, func(context.Context) error {
+					longest[i] = max(longest[i], time.Since(start))
+					time.Sleep(d)
+					return nil
+				}))
+			}
+		})
+		time.Sleep(d / 3)
+	}
+	return func() (wait time.Duration) {
+		cancel()
+		callers.Wait()
+		for _, d := range longest {
+			wait = max(wait, d)
+		}
+		return wait
+	}
+}
+
+func TestMultiGetsItsTurnAtMembersThatAreAlwaysBusy(t *testing.T) {
+	playEach(t, 1, wrappers, func(s scene, wrap wrapper) {
+		c := s.party()
+		l := c.MultiLock(c.members(wrap, 2)...)
+		defer s.keepBusy(200*time.Millisecond, "m-0", "m-1")()
+		for range 10 {
+			start := time.Now()
+			require.NoError(s, l.Do(s.Ctx, nothing, holdfast.Wait(5*time.Second)))
+			require.Less(s, time.Since(start), 2*time.Second)
+			time.Sleep(130 * time.Millisecond)
+		}
+	})
+}
+
+// m-1 passes from one long hold to the next, so the multi lock has many rounds.
+func TestMultiDelaysOtherCallersOfItsMembersOnlyBriefly(t *testing.T) {
+	type limit struct {
+		opts []rlock.Option
+		most time.Duration
+	}
+	playEach(t, 1, map[string]limit{
+		"renewed": {nil, time.Second},
+		"fixed":   {[]rlock.Option{holdfast.Lease(900 * time.Millisecond)}, 300 * time.Millisecond},
+	}, func(s scene, l limit) {
+		const short = 100 * time.Millisecond
+		c := s.party()
+		defer s.keepBusy(5*time.Second, "m-1")()
+		stop := s.keepBusy(short, "m-0")
+		err := c.MultiLock(c.Lock("m-0"), c.Lock("m-1")).Do(s.Ctx, nothing, append(l.opts, holdfast.Wait(30*time.Second))...)
+		if err != nil { // it succeeds only if a hold of m-1 ends at the right moment
+			require.ErrorIs(s, err, holdfast.ErrNotAcquired)
+		}
+		longest := stop()
+		require.Greater(s, longest, l.most, "no round waited while it held m-0")
+		require.Less(s, longest, l.most+2*short)
+	})
+}
+
+// In its third round the multi lock holds m-0 and waits for m-1, whose holder waits for m-0.
+func TestMultiIsInNoDeadlockWithLocksNestedInAnotherOrder(t *testing.T) {
+	play(t, func(s scene) {
+		c, other := s.client("app", holdfast.WithDeadlockBreaking()), s.Connect()
+		last := s.lock(other.Lock("m-1"))
+		multi := s.passer(c.MultiLock(c.Lock("m-0"), c.Lock("m-1")))
+		time.Sleep(settle) // its second round waits for m-1
+		first := s.lock(other.Lock("m-0"))
+		s.unlock(last)
+		time.Sleep(settle) // its third round waits for m-0
+		nested := bubble.Async(func() (*holdfast.Hold, error) { return nil, inside(nothing, c.Lock("m-1"), c.Lock("m-0"))(s.Ctx) })
+		time.Sleep(3 * time.Second)
+		s.unlock(first)
+		for start := time.Now(); time.Since(start) < 990*time.Millisecond; time.Sleep(10 * time.Millisecond) {
+			require.Empty(s, nested, "the multi lock has given way early")
+			for _, w := range must(other.Waits(s.Ctx)).Waits {
+				require.NotEqual(s, "m-1", w.Name, "the wait of the multi lock is reported")
+			}
+		}
+		s.granted(nested)
+		s.granted(multi)
+		require.Empty(s, s.logged("deadlock"))
+	})
+}
+
+// They share no first member, and their batches reach Redis together.
+func TestOneOfSeveralSimultaneousTriesSucceeds(t *testing.T) {
+	playOn(t, 2, func(s scene) {
+		// Each caller is near one server, so each gets one of the shared members.
+		multi := func(own string, near int) holdfast.Locker {
+			var members []holdfast.Locker
+			for i, name := range []string{"x", "y"} {
+				trip := 4 * bubble.RoundTrip
+				if i == near {
+					trip = bubble.RoundTrip
+				}
+				members = append(members, s.Client(s.Dial(i, trip)).Lock(name))
+			}
+			c := s.Connect()
+			return c.MultiLock(append(members, c.Lock(own))...)
+		}
+		locks := []holdfast.Locker{multi("a", 0), multi("b", 1)}
+		for _, l := range locks {
+			require.NoError(s, l.Do(s.Ctx, nothing)) // opens the connections
+		}
+		try := func(l holdfast.Locker) <-chan bubble.Result {
+			return bubble.Async(func() (*holdfast.Hold, error) { return l.TryLock(s.Ctx) })
+		}
+		first, second := try(locks[0]), try(locks[1])
+		h := s.granted(first)
+		require.ErrorIs(s, (<-second).Err, holdfast.ErrNotAcquired)
+		s.unlock(h)
+	})
+}
+
+func TestErrorNamesTheBusyMember(t *testing.T) {
+	playEach(t, 1, wrappers, func(s scene, wrap wrapper) {
+		c := s.party()
+		members, theirs := c.members(wrap, 4), s.lock(s.Connect().Lock("m-2"))
+		for _, l := range []holdfast.Locker{c.MultiLock(members...), c.MultiLock(members[2]), c.MultiLock(members[0], c.MultiLock(members[1:]...))} {
+			for _, wait := range []time.Duration{0, brief} {
+				_, err := l.TryLock(s.Ctx, holdfast.Wait(wait))
+				busy, ok := errors.AsType[*holdfast.NotAcquiredError](err)
+				require.True(s, ok, err)
+				require.Equal(s, [3]string{l.Name(), "m-2", theirs.Owner()}, [3]string{busy.Name, busy.Member, busy.Holder})
+			}
+		}
+		_, err := members[2].TryLock(s.Ctx)
+		busy, _ := errors.AsType[*holdfast.NotAcquiredError](err)
+		require.Empty(s, busy.Member)
+	})
+}
+
+// Members that were tried at once are nested as if they had been acquired one by one.
+func TestMultiNestsItsMembersInOrder(t *testing.T) {
+	type entered struct{}
+	play(t, func(s scene) {
+		c := s.Connect(holdfast.WithInstrumentation(holdfast.Instrumentation{Hold: func(about holdfast.Subject) (context.Context, func(holdfast.Event)) {
+			before, _ := about.Context.Value(entered{}).(string)
+			return context.WithValue(about.Context, entered{}, before+about.Name[len(about.Name)-1:]), nil
+		}}))
+		members := seats(c, 5)
+		h := s.lock(c.MultiLock(members...))
+		require.Equal(s, "01234", h.Context().Value(entered{}))
+		var holds []*holdfast.Hold
+		for _, m := range members {
+			member, ok := holdfast.HoldOf(h.Context(), m.Name())
+			require.True(s, ok)
+			holds = append(holds, member)
+		}
+		require.True(s, must(members[2].IsHeld(holds[3].Context())))
+		require.NoError(s, members[3].Unlock(holds[1].Context()))
+		require.NoError(s, holds[2].Context().Err())
+		require.ErrorIs(s, context.Cause(h.Context()), holdfast.ErrReleased)
+		require.ErrorIs(s, h.Unlock(s.Ctx), holdfast.ErrNotHeld)
+		require.Empty(s, s.keys("seat"))
+	})
+}
