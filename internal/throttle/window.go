@@ -16,8 +16,8 @@ const (
 	roundTime = 100 * time.Millisecond
 	// calmTime is how long after the last sign of an overload it counts as over.
 	calmTime = time.Second
-	// farTime is how long the limit must have been one before a window of a fleet accepts a far distance. With the time to
-	// get there, a link that has really become that slow is served again within ten seconds.
+	// farTime is how long the limit must have been one before a window of a fleet accepts a far distance. A link that has
+	// become steadily that slow is then served again. One whose round trip keeps varying may not be.
 	farTime = 7 * time.Second
 	// fewInFlight is a load that is too small to be the cause of a queue in the server.
 	fewInFlight = 8

@@ -272,7 +272,7 @@ func TestShutdownEndsHeldCallsAndLeavesNothing(t *testing.T) {
 // the work gets done. A client that loses all its connections may get no reply for the command timeout, so a release can
 // return early and finish in the background.
 func TestRetriesOfAFleetDoNotKeepTheServerOverloaded(t *testing.T) {
-	const clients, each, cost = 20, 150, time.Millisecond
+	const clients, each, cost = 60, 60, time.Millisecond
 	for _, shedAbove := range []int{0, throttle.DefaultRate} {
 		bubble.Play(t, func(s *bubble.Scene) {
 			s.Servers[0].SetScriptTime(cost)

@@ -21,11 +21,13 @@ const clusterSlots = 16384
 // cluster divides the slots into equal shards, one for each server of a scene. Only its clients know that.
 type cluster struct {
 	*bubble.Scene
-	primaries []atomic.Int32 // the index of each shard's server
+	primaries   []atomic.Int32 // the index of each shard's server
+	readTimeout time.Duration
 }
 
 func newCluster(s *bubble.Scene) *cluster {
 	c := &cluster{Scene: s, primaries: make([]atomic.Int32, len(s.Servers))}
+	c.readTimeout = 1500 * time.Millisecond // as holdfast.Open sets it
 	for i := range c.primaries {
 		c.primaries[i].Store(int32(i))
 	}
@@ -55,10 +57,9 @@ func (c *cluster) replicate() holdfast.Option {
 
 // connect returns a new client of all servers.
 func (c *cluster) connect(opts ...holdfast.Option) *holdfast.Client {
-	const readTimeout = 1500 * time.Millisecond // as holdfast.Open sets it
 	addrs, nodes := make([]string, len(c.Servers)), make(map[string]*redis.Client)
 	for i := range addrs {
-		node := c.Dial(i, bubble.RoundTrip, func(o *redis.Options) { o.ReadTimeout, o.MaxRetries = readTimeout, -1 })
+		node := c.Dial(i, bubble.RoundTrip, func(o *redis.Options) { o.ReadTimeout, o.MaxRetries = c.readTimeout, -1 })
 		addrs[i] = strings.TrimPrefix(node.Options().Addr, "127.0.0.1") // as go-redis does with a custom slot map
 		nodes[addrs[i]] = node
 	}
@@ -72,7 +73,7 @@ func (c *cluster) connect(opts ...holdfast.Option) *holdfast.Client {
 			return all, nil
 		},
 		NewClient:                func(o *redis.Options) *redis.Client { return nodes[o.Addr] },
-		ReadTimeout:              readTimeout,
+		ReadTimeout:              c.readTimeout,
 		ContextTimeoutEnabled:    true,
 		Protocol:                 2,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
