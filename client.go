@@ -139,7 +139,7 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 	}
 	set, err := parseOptions(opts)
 	if err == nil {
-		err = set.checkReplicas(readTimeoutOf(rdb))
+		err = set.checkReplicas(transport.ReadTimeoutOf(rdb))
 	}
 	if err != nil {
 		return nil, err

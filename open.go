@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/checkup"
 	"github.com/holdfast-go/holdfast/internal/dial"
+	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 // Open returns a Client with its own go-redis client, which [Client.Close] closes. It doesn't contact Redis.
@@ -53,7 +54,8 @@ import (
 //     that fails, the last good roots stay in use.
 //   - tls_cert_file and tls_key_file are the client's certificate and key. They are reloaded for each connection.
 //   - tls_server_name is the name that server certificates must match. By default they must match the host being
-//     dialed or a host in the URL, so a cluster or a sentinel may announce IP addresses.
+//     dialed or a host in the URL, so a cluster or a sentinel may announce IP addresses. With tls_verify_node_host,
+//     a cluster's node must match the host being dialed.
 //
 // For other TLS settings, create a go-redis client with a TLSConfig and pass it to [New].
 //
@@ -75,7 +77,7 @@ func Open(url string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := set.checkReplicas(readTimeoutOf(rdb)); err != nil {
+	if err := set.checkReplicas(transport.ReadTimeoutOf(rdb)); err != nil {
 		return nil, errors.Join(err, rdb.Close())
 	}
 	c := newClient(rdb, rdb, checkup.Sentinels{Master: u.Options.MasterName, Options: func() []redis.Options { return sentinels }}, u.LongDelays, set)

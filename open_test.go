@@ -314,3 +314,13 @@ func TestSentinelsRefusalNamesItsOwnPassword(t *testing.T) {
 		}
 	}
 }
+
+// twemproxy does that.
+func TestErrorNamesAProxyThatClosesTheConnectionAtHello(t *testing.T) {
+	t.Parallel()
+	proxy := faultproxy.New(t, redistest.For(t).Addr())
+	proxy.Add(faultproxy.Rule{Match: faultproxy.Cmd("hello"), Do: faultproxy.CloseBeforeForward})
+	_, err := clienttest.Open(t, "redis://"+proxy.Addr()).Lock("n").IsLocked(t.Context())
+	require.ErrorContains(t, err, "rediss://")
+	require.ErrorContains(t, err, "such as twemproxy, isn't supported (see docs/setup.md)")
+}

@@ -10,8 +10,6 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/lease"
@@ -290,17 +288,6 @@ func (s *settings) checkReplicas(read time.Duration) error {
 		return errs.Invalid("WithReplicas(%d, %v): the timeout must be below the go-redis read timeout of %v; shorten it or raise ReadTimeout", r.N, r.Timeout, read)
 	}
 	return nil
-}
-
-// readTimeoutOf returns the ReadTimeout of a go-redis client, or 0 if a wrapper hides it.
-func readTimeoutOf(rdb redis.UniversalClient) time.Duration {
-	switch c := transport.Unwrap(rdb).(type) {
-	case *redis.Client:
-		return c.Options().ReadTimeout
-	case *redis.ClusterClient:
-		return c.Options().ReadTimeout
-	}
-	return 0
 }
 
 // ShardedPubSub is a mode of [WithShardedPubSub]. It is an integer type.

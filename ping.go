@@ -52,7 +52,7 @@ func (c *Client) Ping(ctx context.Context) error {
 }
 
 // Diagnose runs the checks of [Client.Ping] and a few advisory checks, and returns the result of each. It blocks like
-// Ping. The command holdfast doctor prints the same results.
+// Ping, and on a slow Redis for a few dozen replies. The command holdfast doctor prints the same results.
 //
 // Locks work unless a result is [CheckFailed]. On a cluster each result is the worst of all primaries. The checks are,
 // in this order:
@@ -74,8 +74,8 @@ func (c *Client) Ping(ctx context.Context) error {
 //   - replicas fails if too few replicas acknowledge a write ([WithReplicas], min-replicas-to-write). It warns if there
 //     are replicas but locks don't wait for them, and of a timeout of WithReplicas that may lack its unit.
 //   - pubsub warns if a test message doesn't arrive, or if PUBLISH counts no subscribers, as through some proxies.
-//   - round-trip warns if two of nine replies take over a thirtieth of the command timeout: 100 ms with the default of
-//     3 s.
+//   - round-trip warns if two replies take over a thirtieth of the command timeout: 100 ms with the default of 3 s. It
+//     fails if Redis replies, but later than the client waits. Redis counts as hung after 2.5 s, or a longer read timeout.
 //
 // A check is skipped if another failure prevents it, or if it needs INFO and the server doesn't provide it. Grant INFO,
 // or the eviction policy isn't checked.

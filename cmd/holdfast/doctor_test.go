@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -65,4 +66,13 @@ func TestDoctorExitCodeAndJSON(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestCommandsSayThatRedisIsSlow(t *testing.T) {
+	t.Parallel()
+	proxy := faultproxy.New(t, redistest.For(t).Addr())
+	proxy.Add(faultproxy.Rule{Match: faultproxy.Cmd("hello"), Times: 1, Do: faultproxy.Delay(usualTimeout / 8)})
+	code, _, stderr := inProcess(nil, "waits", "--redis", "redis://"+proxy.Addr()+unhurried)
+	require.Zero(t, code, stderr)
+	require.Contains(t, stderr, "Redis is slow: a reply takes")
 }

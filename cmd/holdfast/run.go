@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
@@ -78,6 +79,8 @@ func (c *runCmd) Run(p *program) error {
 	switch {
 	case err != nil && c.Quiet && codeOf(err) == exitBusy:
 		return nil
+	case errs.MentionsTimeout(err):
+		return fmt.Errorf("%w; if holdfast doctor finds Redis only slow, set a longer read_timeout in the URL, such as ?read_timeout=10s", err)
 	case err != nil:
 		return err
 	}
@@ -120,10 +123,11 @@ func (c *runCmd) prepare(p *program) (*exec.Cmd, error) {
 }
 
 func (c *runCmd) open(p *program) (*holdfast.Client, error) {
+	opts := []holdfast.Option{p.allowForSlowRedis(context.Background(), asURLAllows)}
 	if c.Watchdog != nil {
-		return p.open(holdfast.WithLease(*c.Watchdog))
+		opts = append(opts, holdfast.WithLease(*c.Watchdog))
 	}
-	return p.open()
+	return p.open(opts...)
 }
 
 // acquire acquires the lock unless a signal arrives first. If both happen, it releases the lock again.

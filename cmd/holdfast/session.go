@@ -25,15 +25,18 @@ func (p *program) withClient(f func(*session) error, opts ...holdfast.Option) er
 	if p.redisURL() == "" {
 		return errNoURL
 	}
-	client, err := p.open(opts...)
-	if err != nil {
-		return err
-	}
-	defer client.Close()
 	signals, stop := catchSignals()
 	defer stop()
 	ctx, finish := interruptible(signals)
-	err = f(&session{ctx: ctx, client: client})
+	how := asNeeded
+	if p.diagnoses {
+		how = asURLAllows
+	}
+	client, err := p.open(append(opts, p.allowForSlowRedis(ctx, how))...)
+	if err == nil {
+		defer client.Close()
+		err = f(&session{ctx: ctx, client: client})
+	}
 	sig := finish()
 	if sig != nil && (err == nil || errors.Is(err, context.Canceled)) {
 		return sig

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlock"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 )
 
 // secured is a server that requires certificates on one of its two ports.
@@ -121,6 +122,12 @@ func TestTLS(t *testing.T) {
 		s, port := startCluster(t, ca.issue(t, "localhost", false, tomorrow()))
 		requireWorks(t, s.url("rediss+cluster", "localhost:"+port, parameters))
 		requireReadsGetTheirOwnReplies(t, s.url("rediss+cluster", "localhost:"+port, parameters))
+
+		strict := trusting(ca, client)
+		strict["tls_verify_node_host"] = "true"
+		_, err := clienttest.Open(t, s.url("rediss+cluster", "localhost:"+port, strict)).Lock("n").TryLock(t.Context())
+		require.ErrorContains(t, err, "127.0.0.1")
+		require.ErrorIs(t, err, holdfast.ErrDenied)
 	})
 	t.Run("cluster", func(t *testing.T) {
 		t.Parallel()

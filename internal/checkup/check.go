@@ -69,9 +69,19 @@ func (c *Check) locate(addr string) {
 	}
 	c.Detail = addr + ": " + c.Detail
 	if c.Err != nil {
-		c.Err = fmt.Errorf("%s: %w", addr, c.Err)
+		c.Err = nodeError{addr, c.Err}
 	}
 }
+
+// nodeError is the error of one node of a cluster.
+type nodeError struct {
+	addr string
+	err  error
+}
+
+func (e nodeError) Error() string { return e.addr + ": " + e.err.Error() }
+
+func (e nodeError) Unwrap() error { return e.err }
 
 // addWarning adds a warning to a result. Unlike merge, it keeps the warning beside a failure, which it may explain.
 func (c *Check) addWarning(warning Check) {

@@ -9,9 +9,11 @@ package checkup
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -43,11 +45,13 @@ type checkup struct {
 	*Checker
 	// thorough is false for Ping, which stops at a primary's first failure and omits the checks that only advise.
 	thorough bool
+	// slowReply is how long a reply takes, if an earlier run has timed out on a slow server.
+	slowReply time.Duration
 }
 
 // query is core.Query for read-only commands that the checks send through go-redis themselves.
 func query[T any](ctx context.Context, c checkup, run func(context.Context) (T, error)) (T, error) {
-	return core.Query(ctx, c.svc, func(ctx context.Context) (val T, err error) {
+	return core.QueryWithin(ctx, c.svc, c.timeout(), func(ctx context.Context) (val T, err error) {
 		err = c.transport.ReadWith(ctx, func() (err error) {
 			val, err = run(ctx)
 			return err
@@ -65,6 +69,9 @@ func (c *Checker) Ping(ctx context.Context) error {
 	}
 	var warnings []error
 	for _, check := range checks {
+		if check.Status == Failed && errs.MentionsTimeout(check.Err) {
+			return fmt.Errorf("%w; it may also be slow, which Diagnose and holdfast doctor measure", check.Err)
+		}
 		if check.Status == Failed {
 			return check.Err
 		}
@@ -76,7 +83,7 @@ func (c *Checker) Ping(ctx context.Context) error {
 
 // Diagnose returns the results of all checks. It returns an error only if they couldn't be completed.
 func (c *Checker) Diagnose(ctx context.Context) ([]Check, error) {
-	checks, err := checkup{Checker: c, thorough: true}.run(ctx)
+	checks, err := checkup{Checker: c, thorough: true}.runPatiently(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -5,7 +5,6 @@ import (
 	"embed"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -48,7 +47,7 @@ func (c checkup) tryLock(ctx context.Context, key string) error {
 // checkQueue checks that clients could queue for a lock at key. A denied command is only a warning, because they then
 // race for each release.
 func (c checkup) checkQueue(ctx context.Context, key string) Check {
-	reply := c.svc.Send(ctx, script.NewCall(queueScript, []string{key}, keys.Private(key, "queue")))
+	reply := c.do(ctx, script.NewCall(queueScript, []string{key}, keys.Private(key, "queue")))
 	if reply.Err != nil {
 		return blame(reply.Err)
 	}
@@ -64,11 +63,11 @@ func (c checkup) checkQueue(ctx context.Context, key string) Check {
 		"grant"+grants.String()+" on the prefix's keys; a server other than Redis or Valkey must also let scripts use undeclared keys; see docs/acl.md")
 }
 
-// send is like Services.Send, but doesn't retry if the first attempt shows that replicas are missing or that the
+// send is like do, but doesn't retry if the first attempt shows that replicas are missing or that the
 // client is of the wrong kind.
 func (c checkup) send(ctx context.Context, call script.Call) error {
-	deadline := time.Now().Add(c.svc.CommandTimeout)
-	limit := c.svc.CommandTimeout
+	limit := c.timeout()
+	deadline := time.Now().Add(limit)
 	if c.svc.Runner.WaitsForReplicas { // WAIT alone may take as long as the command timeout
 		limit *= 2
 	}
@@ -95,30 +94,7 @@ func (c checkup) send(ctx context.Context, call script.Call) error {
 	return err
 }
 
-// roundTrips is how many commands are timed.
-const roundTrips = 9
-
-// checkRoundTrip measures how long the primary that serves key takes to reply to a script.
-func (c checkup) checkRoundTrip(ctx context.Context, key string) Check {
-	times := make([]time.Duration, roundTrips)
-	for i := range times {
-		start := time.Now()
-		if err := c.svc.Send(ctx, script.NewCall(commandsScript, []string{key})).Err; err != nil {
-			return blame(err)
-		}
-		times[i] = time.Since(start)
-	}
-	return judgeRoundTrip(times, c.svc.CommandTimeout)
-}
-
-// judgeRoundTrip warns if more than one reply took a thirtieth of the command timeout, which is 100 ms by default. One
-// slow reply may be a pause of this process. It sorts times.
-func judgeRoundTrip(times []time.Duration, commandTimeout time.Duration) Check {
-	slices.Sort(times)
-	round := func(i int) time.Duration { return times[i].Round(10 * time.Microsecond) }
-	if times[len(times)-2] > commandTimeout/30 {
-		return advised(RoundTrip, fmt.Sprintf("replies are slow: %v to %v, median %v", round(0), round(len(times)-1), round(len(times)/2)),
-			"look for slow commands with SLOWLOG GET and check the CPU of Redis; if it is only far away, raise WithCommandTimeout")
-	}
-	return passed(RoundTrip, round(len(times)/2).String())
+// do is Services.Send with the timeout of a step.
+func (c checkup) do(ctx context.Context, call script.Call) script.Reply {
+	return c.svc.Runner.Do(ctx, time.Now().Add(c.timeout()), call)
 }

@@ -60,7 +60,7 @@ func (c checkup) notifySelf(ctx context.Context, key string, sharded bool) error
 	}
 	var subscribers int64
 	publish := func() error {
-		reply := c.svc.Send(ctx, script.NewCall(publishScript, []string{key}, channel))
+		reply := c.do(ctx, script.NewCall(publishScript, []string{key}, channel))
 		if subscribers = reply.Int(); reply.Err == nil && subscribers < 0 {
 			return fmt.Errorf("%w: this user may not %s on %s", errs.ErrDenied, publishCommand, channel)
 		}

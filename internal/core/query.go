@@ -3,6 +3,7 @@ package core
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -11,11 +12,16 @@ import (
 
 // Query calls run, which sends read-only commands through the transport and returns its classified errors. Query returns
 // early if ctx is canceled, the command timeout passes or the client is closed.
-func Query[T any](ctx context.Context, s *Services, run func(context.Context) (T, error)) (zero T, _ error) {
+func Query[T any](ctx context.Context, s *Services, run func(context.Context) (T, error)) (T, error) {
+	return QueryWithin(ctx, s, s.CommandTimeout, run)
+}
+
+// QueryWithin is Query with another timeout.
+func QueryWithin[T any](ctx context.Context, s *Services, timeout time.Duration, run func(context.Context) (T, error)) (zero T, _ error) {
 	if s.Tasks.Context().Err() != nil {
 		return zero, errs.ErrClosed
 	}
-	bound, cancel := context.WithTimeoutCause(ctx, s.CommandTimeout, script.ErrCommandTimeout)
+	bound, cancel := context.WithTimeoutCause(ctx, timeout, script.ErrCommandTimeout)
 	defer cancel()
 	var val T // must not be read after an early return: run may still write it
 	err, finished := task.RunDetachable(s.Tasks, bound.Done(), func() (err error) {

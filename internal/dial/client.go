@@ -101,9 +101,20 @@ func SentinelOptions(u *URL) (all []redis.Options, err error) {
 	for _, addr := range u.Options.Addrs {
 		all = append(all, redis.Options{
 			Addr: addr, Username: u.Options.SentinelUsername, Password: u.Options.SentinelPassword, Protocol: u.Options.Protocol,
-			Dialer: d.dial, DialerRetries: 1, MaxRetries: -1, ContextTimeoutEnabled: true, DisableIdentity: true,
+			AuthEmptyPassword: u.Options.SentinelAuthEmptyPassword,
+			Dialer:            d.dial, DialerRetries: 1, MaxRetries: -1, ContextTimeoutEnabled: true, DisableIdentity: true,
 			MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 		})
 	}
 	return all, nil
+}
+
+// TimeReply is transport.TimeReply for a URL. It returns 0 if the URL is invalid.
+func TimeReply(ctx context.Context, url string) time.Duration {
+	rdb, err := NewClient(url, Defaults{ReadTimeout: time.Second, Private: true}) // so that only the URL can raise the limit
+	if err != nil {
+		return 0
+	}
+	defer func() { _ = rdb.Close() }() // it has sent nothing
+	return transport.TimeReply(ctx, rdb, "")
 }

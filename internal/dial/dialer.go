@@ -21,7 +21,7 @@ import (
 type dialer struct {
 	tls    *tls.Config // nil without TLS
 	roots  *rootsFile  // nil with the system's roots
-	hosts  []string    // those in the URL
+	hosts  []string    // those in the URL, for which any server may have its certificate
 	scheme schemeCheck
 
 	slowHandshake slowHandshake
@@ -33,8 +33,13 @@ func newDialer(u *URL) (*dialer, error) {
 	if !u.UseTLS {
 		return d, nil
 	}
+	if u.TLS.VerifyNodeHost && u.TLS.ServerName != "" {
+		return nil, invalid("has both tls_verify_node_host and tls_server_name, which verify different names: remove one")
+	}
 	for _, addr := range u.Options.Addrs {
-		d.hosts = append(d.hosts, hostOf(addr))
+		if !u.TLS.VerifyNodeHost {
+			d.hosts = append(d.hosts, hostOf(addr))
+		}
 	}
 	d.tls = &tls.Config{MinVersion: tls.VersionTLS12, ServerName: u.TLS.ServerName, InsecureSkipVerify: u.TLS.SkipVerify}
 	if u.Topology == Single {

@@ -28,9 +28,11 @@ type parameter struct {
 
 // aliases maps other names that go-redis accepts to those in the table.
 var aliases = map[string]string{
-	"idle_timeout": "conn_max_idle_time",
-	"max_conn_age": "conn_max_lifetime",
-	"master_name":  "master",
+	"idle_timeout":    "conn_max_idle_time",
+	"max_conn_age":    "conn_max_lifetime",
+	"master_name":     "master",
+	"disableIdentity": "disable_identity",
+	"identitySuffix":  "identity_suffix",
 }
 
 const (
@@ -47,14 +49,15 @@ func (u *URL) parameters() map[string]parameter {
 		return offUnless(u.Topology == Cluster, field, "only a cluster client can read from replicas; remove it, or use redis+cluster://")
 	}
 	return map[string]parameter{
-		"db":       database,
-		"username": text(&o.Username),
-		"password": text(&o.Password),
+		"db":                  database,
+		"username":            text(&o.Username),
+		"password":            text(&o.Password),
+		"auth_empty_password": boolean(&o.AuthEmptyPassword),
 
 		"protocol":                number(&o.Protocol, 0, 3),
 		"client_name":             text(&o.ClientName),
-		"disableIdentity":         boolean(&o.DisableIdentity),
-		"identitySuffix":          text(&o.IdentitySuffix),
+		"disable_identity":        boolean(&o.DisableIdentity),
+		"identity_suffix":         text(&o.IdentitySuffix),
 		"unstable_resp3":          boolean(&o.UnstableResp3), //nolint:staticcheck // go-redis still accepts it in URLs
 		"context_timeout_enabled": boolean(new(bool)),        // holdfast always turns it on
 
@@ -67,19 +70,23 @@ func (u *URL) parameters() map[string]parameter {
 		"read_timeout":         duration(&o.ReadTimeout),
 		"write_timeout":        duration(&o.WriteTimeout),
 
-		"pool_fifo":                  boolean(&o.PoolFIFO),
-		"pool_size":                  number(&o.PoolSize, 0, maxConns),
-		"pool_timeout":               duration(&o.PoolTimeout),
-		"min_idle_conns":             number(&o.MinIdleConns, -1, maxConns),
-		"max_idle_conns":             number(&o.MaxIdleConns, -1, maxConns),
-		"max_active_conns":           number(&o.MaxActiveConns, -1, maxConns),
-		"max_concurrent_dials":       number(&o.MaxConcurrentDials, -1, maxConns),
-		"conn_max_idle_time":         duration(&o.ConnMaxIdleTime),
-		"conn_max_lifetime":          duration(&o.ConnMaxLifetime),
-		"conn_max_lifetime_jitter":   duration(&o.ConnMaxLifetimeJitter),
-		"pipeline_pool_size":         number(&o.PipelinePoolSize, -1, maxConns),
-		"pipeline_read_buffer_size":  number(&o.PipelineReadBufferSize, 0, maxBuffer),
-		"pipeline_write_buffer_size": number(&o.PipelineWriteBufferSize, 0, maxBuffer),
+		"pool_fifo":                       boolean(&o.PoolFIFO),
+		"pool_size":                       number(&o.PoolSize, 0, maxConns),
+		"pool_timeout":                    duration(&o.PoolTimeout),
+		"min_idle_conns":                  number(&o.MinIdleConns, -1, maxConns),
+		"max_idle_conns":                  number(&o.MaxIdleConns, -1, maxConns),
+		"max_active_conns":                number(&o.MaxActiveConns, -1, maxConns),
+		"max_concurrent_dials":            number(&o.MaxConcurrentDials, -1, maxConns),
+		"conn_max_idle_time":              duration(&o.ConnMaxIdleTime),
+		"conn_max_lifetime":               duration(&o.ConnMaxLifetime),
+		"conn_max_lifetime_jitter":        duration(&o.ConnMaxLifetimeJitter),
+		"conn_max_lifetime_reap_interval": duration(&o.ConnMaxLifetimeReapInterval),
+		"read_buffer_size":                number(&o.ReadBufferSize, 0, maxBuffer),
+		"write_buffer_size":               number(&o.WriteBufferSize, 0, maxBuffer),
+		"pipeline_min_idle_conns":         number(&o.PipelineMinIdleConns, -1, maxConns),
+		"pipeline_pool_size":              number(&o.PipelinePoolSize, -1, maxConns),
+		"pipeline_read_buffer_size":       number(&o.PipelineReadBufferSize, 0, maxBuffer),
+		"pipeline_write_buffer_size":      number(&o.PipelineWriteBufferSize, 0, maxBuffer),
 
 		"tls_ca_file":     text(&u.TLS.CAFile),
 		"tls_cert_file":   text(&u.TLS.CertFile),
@@ -87,11 +94,13 @@ func (u *URL) parameters() map[string]parameter {
 		"tls_server_name": text(&u.TLS.ServerName),
 		"skip_verify":     boolean(&u.TLS.SkipVerify),
 
-		"master":                  text(&o.MasterName).onlyFor(Sentinel),
-		"sentinel_username":       text(&o.SentinelUsername).onlyFor(Sentinel),
-		"sentinel_password":       text(&o.SentinelPassword).onlyFor(Sentinel),
-		"max_redirects":           number(&o.MaxRedirects, -1, math.MaxInt32).onlyFor(Cluster),
-		"failing_timeout_seconds": number(&o.FailingTimeoutSeconds, -1, math.MaxInt32).onlyFor(Cluster),
+		"master":                       text(&o.MasterName).onlyFor(Sentinel),
+		"sentinel_username":            text(&o.SentinelUsername).onlyFor(Sentinel),
+		"sentinel_password":            text(&o.SentinelPassword).onlyFor(Sentinel),
+		"sentinel_auth_empty_password": boolean(&o.SentinelAuthEmptyPassword).onlyFor(Sentinel),
+		"tls_verify_node_host":         boolean(&u.TLS.VerifyNodeHost).onlyFor(Cluster),
+		"max_redirects":                number(&o.MaxRedirects, -1, math.MaxInt32).onlyFor(Cluster),
+		"failing_timeout_seconds":      number(&o.FailingTimeoutSeconds, -1, math.MaxInt32).onlyFor(Cluster),
 
 		"read_only":                  clusterOnly(&o.ReadOnly),
 		"route_by_latency":           clusterOnly(&o.RouteByLatency),

@@ -34,7 +34,8 @@ const (
 	probeTimeout = time.Second
 )
 
-var errMayNeedTLS = errors.New("the server closed the connection before its first reply; if it requires TLS, write rediss://")
+var errNoFirstReply = errors.New("the server closed the connection before its first reply; if it requires TLS, write rediss://; " +
+	"a proxy that closes it at HELLO, such as twemproxy, isn't supported (see docs/setup.md)")
 
 // schemeError matches transport.ErrWrongScheme without wrapping it, because go-redis unwraps the error of a first read.
 type schemeError string
@@ -158,7 +159,7 @@ func (c *unprovenConn) Read(p []byte) (int, error) {
 	case repliesWithTLS(c.addr):
 		return 0, errNeedsTLS(c.addr)
 	default:
-		return 0, fmt.Errorf("%w (%w)", err, errMayNeedTLS) // go-redis would strip the hint from a single %w
+		return 0, fmt.Errorf("%w (%w)", err, errNoFirstReply) // go-redis would strip the hint from a single %w
 	}
 	return n, err
 }

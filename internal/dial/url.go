@@ -47,7 +47,7 @@ type URL struct {
 // TLS holds the TLS parameters of a URL.
 type TLS struct {
 	CAFile, CertFile, KeyFile, ServerName string
-	SkipVerify                            bool
+	SkipVerify, VerifyNodeHost            bool
 }
 
 const (

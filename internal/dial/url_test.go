@@ -5,12 +5,17 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -147,6 +152,24 @@ func TestOnlyAClusterReadsFromReplicas(t *testing.T) {
 		mustParse(t, prefix+"use_disconnected_replicas=true&route_by_latency_tolerance=1ms&replica_only=false")
 		_, err := ParseURL(prefix + "replica_only=true")
 		require.ErrorContains(t, err, "replica_only: it would send all commands to replicas")
+	}
+}
+
+// The names come from the source of go-redis, so a new version shows what it has added.
+func TestEveryParameterOfGoRedisIsKnown(t *testing.T) {
+	dir, err := exec.CommandContext(t.Context(), "go", "list", "-f", "{{.Dir}}", "github.com/redis/go-redis/v9").Output()
+	require.NoError(t, err)
+	for file, prefix := range map[string]string{"options.go": topologies[0], "osscluster.go": topologies[1], "sentinel.go": topologies[2]} {
+		source, err := os.ReadFile(filepath.Join(strings.TrimSpace(string(dir)), file))
+		require.NoError(t, err)
+		names := regexp.MustCompile(`\bq\.\w+\("(\w+)"`).FindAllSubmatch(source, -1)
+		require.Greater(t, len(names), 25, file)
+		for _, name := range names {
+			if _, err := ParseURL(prefix + string(name[1]) + "=1"); err != nil {
+				assert.NotContains(t, err.Error(), "unknown parameter", file)
+				assert.NotContains(t, err.Error(), "needs the scheme", file)
+			}
+		}
 	}
 }
 

@@ -8,6 +8,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 // connectTimeout is how long one attempt waits for a connection. On its own go-redis dials five times for 5 s
@@ -20,6 +22,35 @@ const connectTimeout = 1500 * time.Millisecond
 // postpones that, unless the client is closed.
 func (t *Transport) sendContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	return t.cfg.attemptContext(ctx, 0)
+}
+
+// ReadTimeout returns how long an attempt waits for one reply.
+func (t *Transport) ReadTimeout() time.Duration {
+	limit := max(t.cfg.ReadTimeout, connectTimeout)
+	switch own, appliesContext := readOptionsOf(t.bare); {
+	case own <= 0:
+		return limit
+	case appliesContext:
+		return min(own, limit)
+	default:
+		return own
+	}
+}
+
+// ReadTimeoutOf returns the ReadTimeout of a go-redis client, or 0 if a wrapper hides it.
+func ReadTimeoutOf(rdb redis.UniversalClient) time.Duration {
+	timeout, _ := readOptionsOf(rdb)
+	return timeout
+}
+
+func readOptionsOf(rdb redis.UniversalClient) (timeout time.Duration, appliesContext bool) {
+	switch c := Unwrap(rdb).(type) {
+	case *redis.Client:
+		return c.Options().ReadTimeout, c.Options().ContextTimeoutEnabled
+	case *redis.ClusterClient:
+		return c.Options().ReadTimeout, c.Options().ContextTimeoutEnabled
+	}
+	return 0, false
 }
 
 // attemptContext is sendContext with a read timeout that is no shorter than least.

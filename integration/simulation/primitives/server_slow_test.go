@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -210,5 +211,34 @@ func TestDiagnoseWarnsOfOthersSlowCommands(t *testing.T) {
 			}
 		})
 		require.Equal(s, holdfast.CheckWarning, status())
+	})
+}
+
+// A new connection takes several replies, which together exceed the command timeout.
+func TestDiagnoseTellsASlowServerFromOneThatHangs(t *testing.T) {
+	type verdict struct {
+		reply, commandTimeout time.Duration
+		connection, roundTrip holdfast.CheckStatus
+	}
+	playEach(t, 1, map[string]verdict{
+		"550 ms":              {550 * time.Millisecond, commandTimeout, holdfast.CheckOK, holdfast.CheckWarning},
+		"700 ms":              {700 * time.Millisecond, commandTimeout, holdfast.CheckOK, holdfast.CheckWarning},
+		"1.3 s":               {1300 * time.Millisecond, commandTimeout, holdfast.CheckOK, holdfast.CheckWarning},
+		"2 s":                 {2 * time.Second, commandTimeout, holdfast.CheckOK, holdfast.CheckFailed},
+		"2 s, a long timeout": {2 * time.Second, 6 * time.Second, holdfast.CheckOK, holdfast.CheckWarning},
+		"hung":                {time.Minute, commandTimeout, holdfast.CheckFailed, holdfast.CheckSkipped},
+	}, func(s scene, want verdict) {
+		rdb := s.Dial(0, want.reply, func(o *redis.Options) { o.Protocol, o.DisableIdentity, o.ClientName = 3, false, "app" })
+		defer time.Sleep(2 * time.Minute) // for the delayed replies
+		got := make(map[holdfast.CheckName]holdfast.Check)
+		for _, check := range must(s.Client(rdb, holdfast.WithCommandTimeout(want.commandTimeout)).Diagnose(s.Ctx)) {
+			got[check.Name] = check
+		}
+		require.Equal(s, want.connection, got["connection"].Status, got)
+		require.Equal(s, want.roundTrip, got["round-trip"].Status, got)
+		if want.connection == holdfast.CheckOK {
+			require.Contains(s, got["round-trip"].Detail, "slow")
+			require.NotEqual(s, holdfast.CheckWarning, got["pubsub"].Status, got["pubsub"])
+		}
 	})
 }

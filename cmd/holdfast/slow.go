@@ -1,0 +1,51 @@
+package main
+
+import (
+	"context"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/dial"
+)
+
+const (
+	// usualTimeout and longestTimeout are the default and the maximum of holdfast.WithCommandTimeout.
+	usualTimeout, longestTimeout = 3 * time.Second, time.Minute
+	// repliesPerCommand covers a new connection, the load of a script, and the command itself.
+	repliesPerCommand = 10
+)
+
+// patience says how far a command adapts to a slow Redis.
+type patience uint8
+
+const (
+	// asNeeded is for a command that an operator needs most when Redis is slow.
+	asNeeded patience = iota
+	// asURLAllows is for run and doctor, which keep the timeouts of a service unless the URL has a longer read_timeout.
+	asURLAllows
+)
+
+// allowForSlowRedis returns the option for a longer command timeout, or nil if Redis is fast enough or doesn't reply. A
+// service keeps its connections, but a command must first open one, which takes several replies.
+func (p *program) allowForSlowRedis(ctx context.Context, how patience) holdfast.Option {
+	u, err := dial.ParseURL(p.redisURL())
+	if err != nil { // Open reports it
+		return nil
+	}
+	allowed := longestTimeout
+	if how == asURLAllows {
+		allowed = 2 * min(u.Options.ReadTimeout, longestTimeout/2) // a client waits half of it for a reply
+	}
+	if allowed <= usualTimeout {
+		return nil
+	}
+	reply := dial.TimeReply(ctx, p.redisURL())
+	needed := min(repliesPerCommand*reply, allowed)
+	if needed <= usualTimeout {
+		return nil
+	}
+	if how == asNeeded {
+		p.warnf("Redis is slow: a reply takes %v", reply.Round(time.Millisecond))
+	}
+	return holdfast.WithCommandTimeout(needed)
+}
