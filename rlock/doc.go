@@ -38,7 +38,8 @@
 // Under a renewed hold, a re-entry waits for Redis neither to begin nor to end, so it also works during an outage. Redis
 // gets its count in the background, and the outer hold reports a loss. A re-entry does wait if it asks for something new:
 // [Lease], [AtLeast], [MayStay], a resumed hold, or the first fencing token. It also waits while a Detach is in flight, and
-// may wait in a quorum. The release of the last hold, or of the last write hold, always waits.
+// may wait in a quorum. The release of an outermost hold, of the last write hold, or of an extended hold of a read-write
+// lock waits too.
 //
 // A call that uses the context of an enclosing hold waits for the nested hold to end. That is a
 // deadlock if the call runs inside the nested hold. The client logs a warning after such a call has

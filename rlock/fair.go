@@ -34,8 +34,8 @@ import (
 // waiters of each kind of lock notice a release by the other kind only by polling (see
 // holdfast.WithPollFallback).
 //
-// A MultiLock waits for one member at a time, and has no ticket in the queues of the others. It can
-// starve if several of its members are fair locks that always have waiters.
+// A [MultiLock] has a ticket in only one queue at a time, and waits only briefly while it holds other members. So it can
+// starve if several of its members have long queues.
 //
 // Use a [Lock] for queues of more than about a hundred waiters. As in Redisson, each waiter that leaves a FairLock
 // moves the expiry of all tickets behind it. According to SLOWLOG, that blocks Redis for under 2 ms with 400 waiters,

@@ -22,19 +22,17 @@ import (
 //
 // # Acquiring
 //
-// The members are sorted by name. A call acquires the first alone, and then tries up to 256 others at once, so Do takes
-// three round trips. If one is busy, the call releases those after it and goes on in order. Custom Lockers, and members that
-// share a key, are acquired one at a time. Each member's hold is nested in that of the previous one, so the hold's context
-// re-enters all of them.
+// A call acquires the first member by name alone, and then tries up to 64 others at once, so Do usually takes three round
+// trips. If one is busy, the call releases those after it and goes on in order. Custom Lockers, and members that share a key,
+// are acquired one at a time. The hold's context re-enters all members.
 //
-// If a member stays busy for more than a few round trips, the call releases the others, waits for the busy member, and then
-// tries the others again. After two such rounds, every other round starts at the first member, and waits for busy members
-// while it holds the earlier ones: for as long as the call has waited so far, but at most a second in all, and at most a
-// third of a fixed Lease. So multi locks can't deadlock, neither with each other nor with code that nests the same locks.
+// While a member stays busy, the call waits for it and holds nothing. After two such rounds it may also wait for members
+// while it holds earlier ones: for as long as it has waited so far, but at most a second per round, and at most a third of a
+// fixed Lease. So multi locks can't deadlock, neither with each other nor with code that nests the same locks.
 //
-// A call can still be overtaken repeatedly if its turns at the members after the first take longer than that in all, as when
-// two members are always busy with holds of a second. If such a call must be served, nest the locks, in the same order
-// everywhere.
+// A call can still be overtaken repeatedly if its turns at the members after the first take over a second in all, as with
+// four members that each have a queue of 400 ms, or if other code nests the members in another order. If such a call must
+// be served, nest the locks, in the same order everywhere.
 //
 // Calls with the same members queue for the first member, and are served in turn with that member's
 // other waiters. A waiter whose deadline is near is passed over. For a MultiLock, the deadline counts as
@@ -131,9 +129,9 @@ func (l *MultiLock) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
 	return l.call(ctx, "multi", opts, true, l.acquire)
 }
 
-// TryLock makes one attempt to acquire all members. With the option Wait(d), it waits for up to d. As
-// long as Redis replies, it completes the first attempt however short d is. If Redis is unresponsive, a
-// call can take two command timeouts longer than d (see holdfast.WithCommandTimeout).
+// TryLock makes one attempt to acquire all members, in which it may try a busy member twice. With the option Wait(d),
+// it waits for up to d. As long as Redis replies, it completes the first attempt however short d is. If Redis is
+// unresponsive, a call can take two command timeouts longer than d (see holdfast.WithCommandTimeout).
 //
 // Errors are those of Lock, and:
 //   - ErrNotAcquired if a member is busy. The error wraps a *NotAcquiredError with the name of that
@@ -160,15 +158,13 @@ func (l *MultiLock) Do(ctx context.Context, fn func(ctx context.Context) error, 
 // off for a random, growing time. All calls also use the same order, so among calls that start together, the one that gets
 // the first member makes progress.
 func (l *MultiLock) acquire(c compositeCall) (_ *Hold, err error) {
-	ctx, start := c.ctx, time.Now()
+	ctx, history := c.ctx, &multiHistory{start: time.Now()}
 	l.releaseExpired(ctx)
 	expiredRounds, failed := 0, l.firstToAwait(&c)
 	var delay time.Duration
-	for round := 0; ; round++ {
-		a := &multiAttempt{call: c, members: l.members, holds: make([]*Hold, len(l.members))}
-		if round >= 2 && round%2 == 0 {
-			a.patientSince, failed = start, 0
-		}
+	for ; ; history.rounds++ {
+		a := &multiAttempt{call: c, members: l.members, history: history, holds: make([]*Hold, len(l.members))}
+		failed, a.isPatient = history.nextRound(failed)
 		failed, err = a.round(failed)
 		if err == nil {
 			g := &compositeHold{composite: &l.composite, members: a.holds, parentCtx: ctx, newContext: a.last.innerContext, fixedLease: c.opts.LeaseSet}
@@ -188,8 +184,8 @@ func (l *MultiLock) acquire(c compositeCall) (_ *Hold, err error) {
 		if !retryable || ctx.Err() != nil || !c.waits || c.deadlinePassed() || expiredRounds == maxExpiredRounds {
 			return nil, l.wrapError(ctx, failed, err)
 		}
-		hasWaited := !a.patientSince.IsZero() && errors.Is(err, errs.ErrNotAcquired)
-		if round > 0 && !hasWaited {
+		hasWaited := a.isPatient && errors.Is(err, errs.ErrNotAcquired)
+		if history.rounds > 0 && !hasWaited {
 			delay = a.backoff().After(delay)
 			c.backOff(delay)
 		}

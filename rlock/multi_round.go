@@ -17,13 +17,13 @@ import (
 
 // multiAttempt is one round of a call: one attempt to acquire all members.
 type multiAttempt struct {
-	call    compositeCall
-	members []member
-	holds   []*Hold   // indexed like members; nil if not acquired
-	last    *Hold     // the latest hold, which is nested in all others
-	since   time.Time // when the first member was acquired
-	// patientSince is when the call began, if this round may wait for busy members while it holds others. Otherwise it is zero.
-	patientSince time.Time
+	call      compositeCall
+	members   []member
+	holds     []*Hold   // indexed like members; nil if not acquired
+	last      *Hold     // the latest hold, which is nested in all others
+	since     time.Time // when the first member was acquired
+	history   *multiHistory
+	isPatient bool // it may wait for busy members while it holds others
 }
 
 // round waits for the member with index first, unless first is -1, and then tries the others. On error
@@ -48,12 +48,14 @@ func (a *multiAttempt) undo(holds []*Hold) error {
 
 // acquireMembers implements round.
 func (a *multiAttempt) acquireMembers(first int) (failed int, err error) {
-	batches := batchesOf(a.members, first)
+	batches := batchesOf(a.members, first, a.history.batchSize())
 	if first >= 0 {
+		start := time.Now()
 		h, err := a.call.usedBy(a.useBy(batches)).acquireMember(a.call.ctx, a.members[first], true)
 		if err := a.add(first, h, err); err != nil {
 			return first, err
 		}
+		a.history.tookTurn(first, max(time.Since(start), 1))
 	}
 	for _, batch := range batches {
 		if failed, err := a.tryBatch(batch, first); err != nil {
@@ -76,17 +78,17 @@ func (a *multiAttempt) acquireMembers(first int) (failed int, err error) {
 
 // maxBatch limits the attempts that one call has in flight, and so the work that a busy member wastes. They all must get
 // their reply within the command timeout.
-const maxBatch = 256
+const maxBatch = 64
 
 // batchesOf returns the indexes of the members other than first, grouped by the round trip in which they are tried. If first
 // is -1, the first member is tried alone, so that one of several simultaneous calls gets all members.
-func batchesOf(members []member, first int) (batches [][]int) {
+func batchesOf(members []member, first, size int) (batches [][]int) {
 	isOpen := false // the last batch can take another member
 	for i, m := range members {
 		switch {
 		case i == first:
 			continue
-		case isOpen && m.isBatched && len(batches[len(batches)-1]) < maxBatch:
+		case isOpen && m.isBatched && len(batches[len(batches)-1]) < size:
 			batches[len(batches)-1] = append(batches[len(batches)-1], i)
 		default:
 			batches = append(batches, []int{i})
@@ -129,9 +131,13 @@ func (a *multiAttempt) tryBatch(batch []int, first int) (failed int, err error) 
 			return failed, err
 		}
 		// The holder may be a call whose own batch has failed, and which releases the member during this round trip.
-		retryAt := time.Now().Add(a.roundTripOf(batch))
+		start := time.Now()
+		retryAt := start.Add(a.roundTripOf(batch))
 		if undoErr := a.undo(a.holds[failed:]); undoErr != nil {
 			return failed, undoErr
+		}
+		if time.Since(start) >= maxPatience { // Redis may hang, and the earlier members have been held for long enough
+			return failed, err
 		}
 		if !a.call.waits {
 			task.Sleep(time.Until(retryAt), a.call.ctx.Done())
@@ -153,11 +159,17 @@ func (a *multiAttempt) tryAtOnce(batch []int) (acquired int, firstErr error) {
 	calls := make([]lock.Call, len(batch))
 	for n, i := range batch {
 		defer calls[n].Close(ctx)
-		calls[n].BeginTry(ctx, a.members[i].core(), opts...)
+		if !calls[n].BeginTry(ctx, a.members[i].core(), opts...) {
+			batch = batch[:n+1]
+			break
+		}
 	}
 	for n, i := range batch {
 		h, err := asHold(calls[n].Finish(nestedContext(a.call.ctx, a.last)))
 		a.holds[i] = h
+		if errors.Is(err, errs.ErrNotAcquired) {
+			a.history.foundBusy(i)
+		}
 		if firstErr = cmp.Or(firstErr, err); firstErr == nil {
 			a.last, acquired = h, n+1
 		}
@@ -177,34 +189,17 @@ func (a *multiAttempt) try(i int, inOrder bool) error {
 		if a.call.waits && inOrder && m.core() != nil {
 			p.wait = max(briefWaitRoundTrips*m.roundTrip(), minMultiBackoff)
 		}
-		p.wait = max(p.wait, a.patienceLeft())
+		if wait := a.patienceFor(i); wait > p.wait {
+			p.wait = wait
+			return a.awaitPatiently(i, &call, p)
+		}
 	}
 	h, err := call.tryMember(nestedContext(a.call.ctx, a.last), m, p)
 	return a.add(i, h, err)
 }
 
-const (
-	// briefWaitRoundTrips covers a release in flight, a subscription and an acquire.
-	briefWaitRoundTrips = 4
-	// maxPatience is the longest that a round waits while it holds members. It delays their other callers by that much.
-	maxPatience = time.Second
-)
-
-// patienceLeft returns how much longer a round that holds members may wait for a busy one.
-func (a *multiAttempt) patienceLeft() time.Duration {
-	if a.patientSince.IsZero() {
-		return 0
-	}
-	total := min(a.since.Sub(a.patientSince), maxPatience)
-	if a.call.opts.LeaseSet {
-		total = min(total, a.call.opts.Lease/3)
-	}
-	left := total - time.Since(a.since)
-	if !a.call.deadline.IsZero() {
-		left = min(left, time.Until(a.call.deadline))
-	}
-	return left
-}
+// briefWaitRoundTrips covers a release in flight, a subscription and an acquire.
+const briefWaitRoundTrips = 4
 
 // add records the result of acquiring member i, and returns its error.
 func (a *multiAttempt) add(i int, h *Hold, err error) error {

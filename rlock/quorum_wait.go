@@ -54,7 +54,7 @@ func (l *QuorumLock) enqueue(ctx context.Context, c *compositeCall) *queuedCalle
 func (l *QuorumLock) reportWait(c *compositeCall) (end func()) {
 	var ends []func()
 	for _, m := range l.members {
-		if core := m.core(); core != nil && c.waits {
+		if core := m.core(); core != nil && c.waits && !c.opts.Unreported {
 			item := report.LocalItem{Name: core.Name(), Key: m.site.Key, Kind: m.site.Kind, Role: hold.QuorumMember, Site: c.opts.CallSite}
 			ends = append(ends, core.Object().Svc.Reports.BeginWait(c.ctx, report.LocalWait{LocalItem: item}))
 		}

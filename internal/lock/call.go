@@ -29,13 +29,15 @@ type Call struct {
 	endAcquire func(blocker string, err error, trackers ...*core.Tracker)
 }
 
-// BeginTry begins what TryLock does without the option Wait, and doesn't block. The caller must call Close.
-func (c *Call) BeginTry(ctx context.Context, l *Lock, opts ...hold.Option) {
+// BeginTry begins what TryLock does without the option Wait, and doesn't block. It returns false if the call has failed
+// already. The caller must call Close in either case.
+func (c *Call) BeginTry(ctx context.Context, l *Lock, opts ...hold.Option) bool {
 	req, err := l.newRequest(ctx, 0, opts, false)
 	*c = Call{lock: l, req: &req, entry: l.ref(), isBatched: true, err: err}
 	if err == nil {
 		c.begin(ctx, (*entry).wakeSenderAndUnlock)
 	}
+	return c.err == nil
 }
 
 func (c *Call) begin(ctx context.Context, sendAndUnlock func(*entry)) {
@@ -105,12 +107,19 @@ func (c *Call) Close(ctx context.Context) {
 	c.report(nil)
 }
 
-// nest makes a grant that no caller has yet count as acquired in scope, now.
+// nest makes a grant count as acquired in scope, now. Only a grant's context lets other goroutines read it without the mutex,
+// and it has none yet.
 func (e *entry) nest(g *grant, scope *owner.Scope) {
 	e.lock()
 	defer e.unlock()
-	if len(g.scope.Holds) == 0 && g.isLive() {
-		e.grants.ensureIndex().enclosed.push(g)
+	if g.isLive() {
+		e.grants.ensureIndex().enclosed.moveToEnd(g)
 	}
 	g.scope, g.seq = *scope, hold.NewID()
 }
+
+// PausePatience keeps the multi locks of this client from waiting for l while they hold other members, for d.
+func (l *Lock) PausePatience(d time.Duration) { l.table.impatient.set(l.entryKey(), time.Now().Add(d)) }
+
+// IsPatiencePaused reports whether a pause of PausePatience lasts.
+func (l *Lock) IsPatiencePaused() bool { return time.Now().Before(l.table.impatient.get(l.entryKey())) }

@@ -82,6 +82,7 @@
 //
 //	kind.go        what differs between kinds of locks
 //	lock.go        Lock, TryLock, Resume, Unlock; blocking for a grant
+//	call.go        one acquisition and its hooks, in two steps for the members of a multi lock
 //	hold.go        the caller's Hold; blocking for a confirmation
 //	detach.go      Detach; blocking for a transfer
 //	query.go       IsLocked, HoldCount, TTL and other queries
@@ -181,12 +182,12 @@
 //
 // # Mutex rules
 //
-// The order is table.mu, entry.mu, the watchdog's mutex, a lease's mutex.
+// The order is table.mu, entry.mu, the watchdog's mutex, a lease's mutex. The index of a scope is locked under entry.mu.
 //
 //   - A function whose name ends in Locked needs entry.mu. It doesn't block, call Redis or run user code. It may
 //     call the watchdog, subscribe, start a task, set the timer and wake the sender. Everything else goes through
 //     afterUnlockLocked.
 //   - If it needs the time, it takes it as a parameter. Its caller reads the clock after taking the mutex.
-//   - A function whose name ends in AndUnlock releases a mutex that its caller took. There are five.
+//   - A function whose name ends in AndUnlock releases a mutex that its caller took.
 //   - entry.lock doesn't check leases. Code that needs them current calls expireLocked.
 package lock

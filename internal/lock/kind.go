@@ -189,10 +189,6 @@ func (c counts) plus(d counts) counts {
 	return counts{Read: c[Read] + d[Read], Write: c[Write] + d[Write]}
 }
 
-func (c counts) minus(d counts) counts {
-	return counts{Read: c[Read] - d[Read], Write: c[Write] - d[Write]}
-}
-
 // holderReleasedKinds maps each kind to the result of ReleasedByHolder.
 var holderReleasedKinds sync.Map
 

@@ -36,7 +36,9 @@ func (l *Lock) Name() string { return l.obj.Name() }
 func (l *Lock) Object() *object.Object { return l.obj }
 
 // ref returns the lock's entry. The caller must call unref.
-func (l *Lock) ref() *entry { return l.table.ref(entryKey{l.obj.RedisKey(), l.kind.Layout}, l.Name()) }
+func (l *Lock) ref() *entry { return l.table.ref(l.entryKey(), l.Name()) }
+
+func (l *Lock) entryKey() entryKey { return entryKey{l.obj.RedisKey(), l.kind.Layout} }
 
 // Lock blocks until it has acquired the lock, unless opts limit the wait. site is the user's line, unless
 // opts name one.

@@ -98,7 +98,7 @@ func (e *entry) planLocked(now time.Time) (*command, time.Time) {
 		return nil, retryAt
 	}
 	switch state := e.claim.state(now); {
-	case e.transfer != nil:
+	case e.transfer != nil && !e.detachAwaitsCountLocked():
 		return e.transferCommandLocked(now), time.Time{}
 	case state == claimOwned && !e.isHeldLocked():
 		if c := e.handoffCommandLocked(now); c != nil {

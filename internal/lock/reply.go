@@ -130,6 +130,9 @@ func (e *entry) handleReplyLocked(now time.Time, c *command, reply script.Reply,
 			if c.kind == cmdAcquire && reply.Resent { // this is the reply to a hook's retry, and the original may have been granted
 				e.onAcquireUnconfirmedLocked(c, reply.SentAt)
 			}
+			if c.kind == cmdUpdate {
+				e.claim.countsSent(e.claim.synced) // Redis hasn't stored those of c
+			}
 			return // the next command has a better clock estimate and a larger sequence number
 		}
 	case reply.ShouldRetry():

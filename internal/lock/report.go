@@ -99,7 +99,7 @@ func (g *grant) ReportTo(r *report.Reporter) (report.LocalHold, bool) {
 	return g.describe(), g.entry.svc.Reports == r && !g.ended.Load()
 }
 
-// describe needs no mutex, because it reads only fields that never change.
+// describe needs no mutex, because it reads only fields that don't change once a caller has the grant.
 func (g *grant) describe() report.LocalHold {
 	e := g.entry
 	return report.LocalHold{

@@ -26,6 +26,17 @@ func (r *roster[T]) push(m T) {
 	r.members = append(r.members, m)
 }
 
+// moveToEnd makes m the newest member. It takes time for each member after it, or for all if it is none.
+func (r *roster[T]) moveToEnd(m T) {
+	for i, other := range slices.Backward(r.members) {
+		if other == m {
+			r.members = slices.Delete(r.members, i, i+1)
+			break
+		}
+	}
+	r.push(m)
+}
+
 // remove drops the members that match, in linear time.
 func (r *roster[T]) remove(match func(T) bool) {
 	r.members = slices.DeleteFunc(r.members, func(m T) bool { return !m.isListed() || match(m) })

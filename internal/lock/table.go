@@ -25,6 +25,7 @@ type table struct {
 	warned     boundedMap[warningKey, time.Time] // rate limit of deadlock warnings
 	overlooked boundedMap[overlookedKey, bool]   // the warnings about IsHeld that were logged
 	lastEnd    boundedMap[ownerKey, errs.Reason] // how an explicit owner's last hold ended
+	impatient  boundedMap[entryKey, time.Time]   // see Lock.PausePatience
 }
 
 // entryKey identifies a lock: its key in Redis and its Kind.Layout.

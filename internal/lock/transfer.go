@@ -93,6 +93,13 @@ func (e *entry) restoreHandleLocked(now time.Time, w *waiter, err error) {
 	}
 }
 
+// detachAwaitsCountLocked reports whether Redis may lack the hold that is to be detached: a read that was taken inside a write
+// whose release is unconfirmed. The transfer would take that for a loss.
+func (e *entry) detachAwaitsCountLocked() bool {
+	t := e.transfer
+	return t.isDetach() && !t.maybeMoved && t.grant.kind.Mode == Read && e.claim.synced[Read] <= 0 && len(e.pending) > 0
+}
+
 // transferCommandLocked makes the command of the current transfer.
 func (e *entry) transferCommandLocked(now time.Time) *command {
 	kind := e.claim.kind

@@ -116,3 +116,18 @@ func TestWriteReentryKeepsReadersOutAfterTheOuterWriteEnds(t *testing.T) {
 		s.unlock(s.must(other.Read().TryLock(s.Ctx)), read)
 	})
 }
+
+// Redis has never heard of the read when Detach is called.
+func TestDetachOfAReadWaitsForTheDowngrade(t *testing.T) {
+	play(t, func(s scene) {
+		c := s.party()
+		l, ctx := c.RWLock("n"), holdfast.WithOwner(s.Ctx)
+		write := s.must(l.Write().Lock(ctx))
+		c.disconnect()
+		read := s.must(l.Read().Lock(ctx))
+		require.ErrorIs(s, write.Unlock(s.Ctx), holdfast.ErrUncertain)
+		time.AfterFunc(time.Millisecond, c.reconnect)
+		s.unlock(s.must(s.Connect().Resume(s.Ctx, must(read.Detach()))))
+		require.Empty(s, s.keys("n"))
+	})
+}

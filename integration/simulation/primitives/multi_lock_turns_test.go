@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
@@ -59,8 +61,41 @@ func TestMultiGetsItsTurnAtMembersThatAreAlwaysBusy(t *testing.T) {
 	})
 }
 
-// m-1 passes from one long hold to the next, so the multi lock has many rounds.
-func TestMultiDelaysOtherCallersOfItsMembersOnlyBriefly(t *testing.T) {
+func TestMemberThatIsHeldForMinutesHardlyDelaysCallersOfTheOthers(t *testing.T) {
+	play(t, func(s scene) {
+		const hold = 200 * time.Millisecond
+		s.lock(s.Connect().Lock("m-2"))
+		stop := s.keepBusy(hold, "m-0", "m-1")
+		var calls sync.WaitGroup
+		for range 10 {
+			c := s.party()
+			calls.Go(func() {
+				assert.ErrorIs(s, c.MultiLock(c.members(wrappers["plain"], 3)...).Do(s.Ctx, nothing, holdfast.Wait(5*time.Second)), holdfast.ErrNotAcquired)
+			})
+		}
+		calls.Wait()
+		require.Less(s, stop(), 2*hold)
+	})
+}
+
+// entangle makes a multi lock of c hold m-0 in its third round, and wait for m-1, whose holder waits for m-0. It returns when
+// that wait begins.
+func (s scene) entangle(c, other *holdfast.Client, opts ...rlock.Option) (multi, nested <-chan bubble.Result) {
+	last := s.lock(other.Lock("m-1"))
+	multi = bubble.Async(func() (*holdfast.Hold, error) {
+		return nil, c.MultiLock(c.Lock("m-0"), c.Lock("m-1")).Do(s.Ctx, nothing, opts...)
+	})
+	time.Sleep(brief) // its second round waits for m-1
+	first := s.lock(other.Lock("m-0"))
+	s.unlock(last)
+	time.Sleep(settle) // its third round waits for m-0
+	nested = bubble.Async(func() (*holdfast.Hold, error) { return nil, inside(nothing, c.Lock("m-1"), c.Lock("m-0"))(s.Ctx) })
+	time.Sleep(3 * time.Second)
+	s.unlock(first)
+	return multi, nested
+}
+
+func TestMultiGivesWayToLocksNestedInAnotherOrder(t *testing.T) {
 	type limit struct {
 		opts []rlock.Option
 		most time.Duration
@@ -69,35 +104,22 @@ func TestMultiDelaysOtherCallersOfItsMembersOnlyBriefly(t *testing.T) {
 		"renewed": {nil, time.Second},
 		"fixed":   {[]rlock.Option{holdfast.Lease(900 * time.Millisecond)}, 300 * time.Millisecond},
 	}, func(s scene, l limit) {
-		const short = 100 * time.Millisecond
-		c := s.party()
-		defer s.keepBusy(5*time.Second, "m-1")()
-		stop := s.keepBusy(short, "m-0")
-		err := c.MultiLock(c.Lock("m-0"), c.Lock("m-1")).Do(s.Ctx, nothing, append(l.opts, holdfast.Wait(30*time.Second))...)
-		if err != nil { // it succeeds only if a hold of m-1 ends at the right moment
-			require.ErrorIs(s, err, holdfast.ErrNotAcquired)
+		c, other := s.Connect(), s.Connect()
+		for _, want := range []time.Duration{l.most, 0} { // the client remembers a futile wait
+			multi, nested := s.entangle(c, other, l.opts...)
+			start := time.Now()
+			s.granted(nested)
+			s.RequireElapsed(start, want, 15, "the nested call ended")
+			s.granted(multi)
 		}
-		longest := stop()
-		require.Greater(s, longest, l.most, "no round waited while it held m-0")
-		require.Less(s, longest, l.most+2*short)
 	})
 }
 
-// In its third round the multi lock holds m-0 and waits for m-1, whose holder waits for m-0.
 func TestMultiIsInNoDeadlockWithLocksNestedInAnotherOrder(t *testing.T) {
 	play(t, func(s scene) {
-		c, other := s.client("app", holdfast.WithDeadlockBreaking()), s.Connect()
-		last := s.lock(other.Lock("m-1"))
-		multi := s.passer(c.MultiLock(c.Lock("m-0"), c.Lock("m-1")))
-		time.Sleep(settle) // its second round waits for m-1
-		first := s.lock(other.Lock("m-0"))
-		s.unlock(last)
-		time.Sleep(settle) // its third round waits for m-0
-		nested := bubble.Async(func() (*holdfast.Hold, error) { return nil, inside(nothing, c.Lock("m-1"), c.Lock("m-0"))(s.Ctx) })
-		time.Sleep(3 * time.Second)
-		s.unlock(first)
+		other := s.Connect()
+		multi, nested := s.entangle(s.client("app", holdfast.WithDeadlockBreaking()), other)
 		for start := time.Now(); time.Since(start) < 990*time.Millisecond; time.Sleep(10 * time.Millisecond) {
-			require.Empty(s, nested, "the multi lock has given way early")
 			for _, w := range must(other.Waits(s.Ctx)).Waits {
 				require.NotEqual(s, "m-1", w.Name, "the wait of the multi lock is reported")
 			}
@@ -179,5 +201,34 @@ func TestMultiNestsItsMembersInOrder(t *testing.T) {
 		require.ErrorIs(s, context.Cause(h.Context()), holdfast.ErrReleased)
 		require.ErrorIs(s, h.Unlock(s.Ctx), holdfast.ErrNotHeld)
 		require.Empty(s, s.keys("seat"))
+	})
+}
+
+func TestMultiTriesNoMemberAfterOneThatItsClientHolds(t *testing.T) {
+	play(t, func(s scene) {
+		c := s.party()
+		members := seats(c.Client, 50)
+		s.lock(members[1])
+		before := c.scripts()
+		_, err := c.MultiLock(members...).TryLock(s.Ctx)
+		require.ErrorIs(s, err, holdfast.ErrNotAcquired)
+		require.Equal(s, 2, c.scripts()-before, "the first member, and its release")
+	})
+}
+
+func TestMultiKeepsItsTimeLimitIfRedisHangsAfterABatch(t *testing.T) {
+	play(t, func(s scene) {
+		c := s.party()
+		s.lock(seats(s.Connect(), 3)[1])
+		var hangs atomic.Bool
+		isRelease := s.sending("release.lua")
+		c.proxy.Add(faultproxy.Rule{Do: faultproxy.DropRequest, Match: func(cmd []string) bool {
+			hangs.CompareAndSwap(false, isRelease(cmd))
+			return hangs.Load()
+		}})
+		start := time.Now()
+		_, err := c.MultiLock(seats(c.Client, 3)...).TryLock(s.Ctx)
+		require.ErrorIs(s, err, holdfast.ErrNotAcquired)
+		require.Less(s, time.Since(start), 2*commandTimeout+settle)
 	})
 }
