@@ -91,8 +91,8 @@ type Client struct {
 // *redis.AutoPipeliner, pass its underlying client.
 //
 // rdb can also be a wrapper that embeds one of these clients, or that returns the client from a method with the
-// signature Unwrap() redis.UniversalClient. Commands go through the wrapper, except for commands to a particular node
-// of a cluster, which also miss the cluster client's own hooks. Some pipelines go through its method Watch, without
+// signature Unwrap() redis.UniversalClient. Commands go through the wrapper, except for those that holdfast sends directly
+// to a node of a cluster, which also miss the cluster client's own hooks. Some pipelines go through its method Watch, without
 // keys. Any other wrapper must wrap a single-server client or a failover client.
 //
 // New doesn't change the settings of rdb. If a timeout or backoff is 100 s or more, the log and [Client.Diagnose] warn

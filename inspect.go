@@ -77,15 +77,16 @@ func (c *Client) Inspect(ctx context.Context, name string) (Info, error) {
 //
 // Locks uses SCAN with a count of 1,000, visits the primaries of a cluster in turn, and pipelines its reads. An
 // unrelated key costs up to four plain commands; a script runs only for keys that look like a primitive. Each Info is
-// consistent, but the sequence as a whole is not a snapshot. A name that exists throughout the iteration is always
-// found. Memory use grows with the number of names. To follow a long iteration, see [inspect.WithProgress]. To list only
+// consistent, but the sequence as a whole is not a snapshot. A name that exists throughout the iteration is
+// found, unless its slot migrates. Memory use grows with the number of names. To follow a long iteration, see [inspect.WithProgress]. To list only
 // scheduled jobs, see [inspect.WithOnlyJobs].
 //
 // If an error concerns a single name, such as a key that the ACL user may not read, Info.Name is set and the
 // iteration continues. The following errors end it:
 //
 //   - [ErrInvalid] if the pattern is empty.
-//   - [ErrUnavailable]. If a primary of a cluster has failed, it follows the names of the other primaries.
+//   - [ErrUnavailable]. If one or two primaries have failed in a cluster with cluster-require-full-coverage no, it
+//     follows the names of the others.
 //   - [ErrDenied], [ErrClosed], or the context's error.
 func (c *Client) Locks(ctx context.Context, pattern string) iter.Seq2[Info, error] {
 	return inspect.All(ctx, c.services, pattern)

@@ -95,6 +95,8 @@ func Open(url string, opts ...Option) (*Client, error) {
 // On a cluster, read_only, route_by_latency and route_randomly send your read-only commands and unsharded subscriptions
 // to replicas. The other commands of holdfast still go to primaries.
 //
+// On a cluster, ForEachMaster and commands for all primaries skip a primary that has no slots.
+//
 // ContextTimeoutEnabled is set, and applies to your commands too. When the deadline of its context passes, even a
 // blocking command returns and its connection is closed. The command may still run on the server.
 //

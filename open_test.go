@@ -318,9 +318,16 @@ func TestSentinelsRefusalNamesItsOwnPassword(t *testing.T) {
 // twemproxy does that.
 func TestErrorNamesAProxyThatClosesTheConnectionAtHello(t *testing.T) {
 	t.Parallel()
-	proxy := faultproxy.New(t, redistest.For(t).Addr())
-	proxy.Add(faultproxy.Rule{Match: faultproxy.Cmd("hello"), Do: faultproxy.CloseBeforeForward})
-	_, err := clienttest.Open(t, "redis://"+proxy.Addr()).Lock("n").IsLocked(t.Context())
+	proxy, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer proxy.Close()
+	go func() {
+		for conn, err := proxy.Accept(); err == nil; conn, err = proxy.Accept() {
+			_, _ = conn.Read(make([]byte, 1024)) // whatever it is
+			_ = conn.Close()
+		}
+	}()
+	_, err = clienttest.Open(t, "redis://"+proxy.Addr().String()).Lock("n").IsLocked(t.Context())
 	require.ErrorContains(t, err, "rediss://")
 	require.ErrorContains(t, err, "such as twemproxy, isn't supported (see docs/setup.md)")
 }

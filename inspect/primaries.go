@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -13,27 +15,44 @@ import (
 // maxUnavailable is after how many unavailable primaries a scan gives up. Each can take the command timeout.
 const maxUnavailable = 3
 
-// eachPrimary calls scan for each node. A node that is unavailable doesn't keep the others from being scanned: its error is
-// returned last, unless the other nodes serve all slots.
+// eachPrimary calls scan for each node, until those that it has scanned own all slots. A node that is unavailable doesn't keep
+// the others from being scanned: its error is returned last.
 func eachPrimary(ctx context.Context, s *core.Services, nodes []script.Node, scan func(script.Node) error) error {
 	var scanned []script.Node
+	coverage := func() script.Coverage {
+		if len(scanned) == 0 {
+			return script.SomeSlots
+		}
+		// Without an answer, the remaining nodes or their errors decide.
+		found, _ := core.Query(ctx, s, func(ctx context.Context) (script.Coverage, error) { return scanned[0].Covers(ctx, scanned) })
+		return found
+	}
 	var unavailable error
 	for i, node := range nodes {
+		if !node.MayOwnSlots() && coverage() == script.AllSlots {
+			return nil
+		}
 		switch err := scan(node); {
 		case err == nil:
 			scanned = append(scanned, node)
-		case !errors.Is(err, errs.ErrUnavailable) || ctx.Err() != nil || i+1-len(scanned) == maxUnavailable:
+		case !errors.Is(err, errs.ErrUnavailable) || ctx.Err() != nil || i+1-len(scanned) == maxUnavailable,
+			strings.Contains(err.Error(), "CLUSTERDOWN"): // the other nodes would say the same
 			return err
 		default:
 			unavailable = cmp.Or(unavailable, err)
 		}
 	}
-	if unavailable == nil || len(scanned) == 0 {
+	if !s.Runner.IsCluster {
 		return unavailable
 	}
-	suffice, err := core.Query(ctx, s, func(ctx context.Context) (bool, error) { return scanned[0].ServeAllSlots(ctx, scanned) })
-	if err == nil && suffice {
+	switch coverage() {
+	case script.AllSlots:
 		return nil
+	case script.OwnerIsLost:
+		return cmp.Or(unavailable, errOwnerIsLost)
+	default:
+		return unavailable
 	}
-	return unavailable
 }
+
+var errOwnerIsLost = fmt.Errorf("%w: some slots belong to a failed primary that has no address; see CLUSTER NODES", errs.ErrUnavailable)

@@ -43,7 +43,9 @@ func (h slotMapHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 		slots := redis.NewClusterSlotsCmd(ctx, "cluster", "slots")
 		err := next(ctx, slots)
 		if transport.Unsupported(err, "cluster") { // the user may have only the other command
-			return next(ctx, cmd)
+			if otherErr := next(ctx, cmd); !transport.Unsupported(otherErr, "cluster") {
+				return otherErr
+			}
 		}
 		shards.SetVal(shardsOf(slots.Val()))
 		return err

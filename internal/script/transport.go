@@ -61,8 +61,10 @@ type Node interface {
 	// CheckRole fails like Transport.Read if the server was demoted, and leaves the connections to it. The other methods
 	// don't check that.
 	CheckRole(ctx context.Context) error
-	// ServeAllSlots asks this node of a cluster whether nodes include every primary that has a slot.
-	ServeAllSlots(ctx context.Context, nodes []Node) (bool, error)
+	// MayOwnSlots is false for a primary of a cluster to which go-redis sends no slot's commands.
+	MayOwnSlots() bool
+	// Covers asks this node of a cluster how nodes relate to the owners of the slots.
+	Covers(ctx context.Context, nodes []Node) (Coverage, error)
 	// Size runs DBSIZE.
 	Size(ctx context.Context) (int64, error)
 	// Scan runs one SCAN.
@@ -70,6 +72,16 @@ type Node interface {
 	// Pipeline runs queries in one round trip. The failure of a query is in its value.
 	Pipeline(ctx context.Context, queries []Query) ([]Value, error)
 }
+
+// Coverage is how some primaries relate to the owners of a cluster's slots.
+type Coverage uint8
+
+// The values of Coverage.
+const (
+	SomeSlots   Coverage = iota // another primary may own a slot
+	AllSlots                    // they own every slot that has an owner
+	OwnerIsLost                 // the cluster has no address for the owner of a slot
+)
 
 // Page is the result of a SCAN. Next is 0 on the last page.
 type Page struct {

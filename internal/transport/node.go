@@ -7,10 +7,13 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -18,12 +21,13 @@ import (
 type node struct {
 	transport *Transport
 	client    redis.UniversalClient
+	isRouted  bool // go-redis sends it the commands of a slot
 }
 
 // Primaries implements script.Transport.
 func (t *Transport) Primaries(ctx context.Context) (nodes []script.Node, err error) {
 	if t.cluster == nil {
-		return []script.Node{node{t, t.rdb}}, nil
+		return []script.Node{node{t, t.rdb, true}}, nil
 	}
 	var byAddr map[string]*redis.Client
 	if err := t.ReadWith(ctx, func() (err error) {
@@ -35,17 +39,43 @@ func (t *Transport) Primaries(ctx context.Context) (nodes []script.Node, err err
 	if len(byAddr) == 0 {
 		return nil, fmt.Errorf("%w: a node of the cluster knows no primary; check that the addresses belong to the cluster", errs.ErrUnavailable)
 	}
-	for _, addr := range slices.Sorted(maps.Keys(byAddr)) {
-		nodes = append(nodes, node{t, byAddr[addr]})
+	routed := t.routedPrimaries(ctx, len(byAddr))
+	for _, isRouted := range []bool{true, false} {
+		for _, addr := range slices.Sorted(maps.Keys(byAddr)) {
+			if routed[addr] == isRouted {
+				nodes = append(nodes, node{t, byAddr[addr], isRouted})
+			}
+		}
 	}
 	return nodes, nil
 }
 
-// ServeAllSlots implements script.Node. Unlike CLUSTER SHARDS, CLUSTER SLOTS always has the slots of a failed primary.
-func (n node) ServeAllSlots(ctx context.Context, nodes []script.Node) (bool, error) {
+// routedPrimaries returns the addresses to which go-redis sends the slots, of which there are at most the given number. With
+// CLUSTER SHARDS it also lists primaries without a slot, such as a dead one that was replaced. It sends nothing.
+func (t *Transport) routedPrimaries(ctx context.Context, most int) map[string]bool {
+	const slots = 16384
+	var isSeen [slots]bool
+	routed := make(map[string]bool)
+	for i, seen := 0, 0; seen < slots && len(routed) < most; i++ {
+		key := strconv.Itoa(i)
+		if slot := keys.Slot(key); !isSeen[slot] {
+			isSeen[slot], seen = true, seen+1
+			if client, err := t.cluster.MasterForKey(ctx, key); err == nil { // otherwise its primary has failed
+				routed[client.Options().Addr] = true
+			}
+		}
+	}
+	return routed
+}
+
+// MayOwnSlots implements script.Node.
+func (n node) MayOwnSlots() bool { return n.isRouted }
+
+// Covers implements script.Node. Unlike CLUSTER SHARDS, CLUSTER SLOTS always has the slots of a failed primary.
+func (n node) Covers(ctx context.Context, nodes []script.Node) (script.Coverage, error) {
 	ranges, err := n.client.ClusterSlots(ctx).Result() //nolint:staticcheck // see above
 	if err != nil {
-		return false, WrapError(err)
+		return script.SomeSlots, WrapError(err)
 	}
 	addrs := make(map[string]bool)
 	for _, other := range nodes {
@@ -54,7 +84,14 @@ func (n node) ServeAllSlots(ctx context.Context, nodes []script.Node) (bool, err
 	_, port, _ := net.SplitHostPort(n.client.(*redis.Client).Options().Addr) // it was dialed
 	addrs[":"+port] = true                                                   // a node may not know its own host
 	isElsewhere := func(r redis.ClusterSlot) bool { return len(r.Nodes) == 0 || !addrs[r.Nodes[0].Addr] }
-	return len(ranges) > 0 && !slices.ContainsFunc(ranges, isElsewhere), nil
+	hasNoAddr := func(r redis.ClusterSlot) bool { return len(r.Nodes) > 0 && strings.HasSuffix(r.Nodes[0].Addr, ":0") }
+	switch {
+	case slices.ContainsFunc(ranges, hasNoAddr): // another node has taken its address
+		return script.OwnerIsLost, nil
+	case len(ranges) == 0 || slices.ContainsFunc(ranges, isElsewhere):
+		return script.SomeSlots, nil
+	}
+	return script.AllSlots, nil
 }
 
 // CheckRole implements script.Node.

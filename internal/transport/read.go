@@ -118,7 +118,7 @@ func (t *Transport) readOnce(ctx context.Context, key string, cmd redis.Cmder) r
 		s = t.serverAt(node)
 	}
 	got := t.sendRead(ctx, s, asksRole, cmd)
-	if node, first := t.redirection(ctx, cmd.Err()); node != nil {
+	if node, first := t.redirection(ctx, s, cmd.Err()); node != nil {
 		return t.sendRead(ctx, t.serverAt(node), asksRole, cmd, first...)
 	}
 	return got

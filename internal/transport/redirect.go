@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"net"
 	"strings"
 	"sync"
 
@@ -9,10 +10,11 @@ import (
 )
 
 // redirection returns the node that a MOVED or ASK error names, and the commands that must precede the redirected
-// one. It returns nil for other errors and unknown nodes. go-redis follows redirections itself, except for a batch that
-// was sent to a chosen node.
-func (t *Transport) redirection(ctx context.Context, err error) (node *redis.Client, first []redis.Cmder) {
-	if t.cluster == nil || err == nil {
+// one. It returns nil for other errors. go-redis follows redirections itself, except for a batch that was sent to a chosen
+// node. from is the server that the command was for.
+func (t *Transport) redirection(ctx context.Context, from *server, err error) (node *redis.Client, first []redis.Cmder) {
+	source, isNode := from.node.(*redis.Client)
+	if t.cluster == nil || err == nil || !isNode {
 		return nil, nil
 	}
 	words := strings.Fields(replyText(err))
@@ -22,14 +24,37 @@ func (t *Transport) redirection(ctx context.Context, err error) (node *redis.Cli
 	if words[0] == "ASK" { // the slot is migrating to that node
 		first = []redis.Cmder{redis.NewCmd(ctx, "asking")}
 	}
+	addr := words[2]
+	if port, isSameHost := strings.CutPrefix(addr, ":"); isSameHost { // with cluster-preferred-endpoint-type unknown-endpoint
+		host, _, _ := net.SplitHostPort(source.Options().Addr) // it was dialed
+		addr = net.JoinHostPort(host, port)
+	}
 	// A reload asks a random node, which may be frozen. So the command waits for one only if its node is new.
-	if node = t.connectedNode(words[2]); node == nil {
-		return t.loadPrimaries(ctx)[words[2]], first
+	if node = t.connectedNode(addr); node == nil {
+		if node = t.loadPrimaries(ctx)[addr]; node == nil && first != nil {
+			node = t.importingNode(source, addr)
+		}
+		return node, first
 	}
 	if words[0] == "MOVED" {
 		t.cluster.ReloadState(ctx) // in the background
 	}
 	return node, first
+}
+
+// importingNode returns a client for a primary that is importing its first slot, and so isn't in the slot map. It has the
+// settings of source. go-redis has its own client for that node, but offers no way to get it.
+func (t *Transport) importingNode(source *redis.Client, addr string) *redis.Client {
+	t.nodesMu.Lock()
+	defer t.nodesMu.Unlock()
+	if t.importing[addr] == nil {
+		o := *source.Options()
+		o.Addr, o.NodeAddress, o.MinIdleConns = addr, addr, 0
+		node := t.cluster.Options().NewClient(&o)
+		context.AfterFunc(t.cfg.Tasks.Context(), func() { _ = node.Close() }) // the client is closed, so no caller could be told
+		t.importing[addr] = node
+	}
+	return t.importing[addr]
 }
 
 // connectedNode returns the client of the node at addr, or nil if it has no connection. go-redis closes the client of a

@@ -25,7 +25,7 @@ func (t *Transport) send(ctx context.Context, c *script.Call, text script.Text, 
 		}()
 	}
 	got = t.sendTo(ctx, s, c, commandOf(ctx, c, text, load))
-	if node, first := t.redirection(ctx, got.err); node != nil {
+	if node, first := t.redirection(ctx, s, got.err); node != nil {
 		return t.sendTo(ctx, t.serverAt(node), c, commandOf(ctx, c, text, load), first...).after(got)
 	}
 	return got

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -161,4 +163,48 @@ func TestSlotMapComesFromClusterSlots(t *testing.T) {
 		require.NoError(t, admin.ACLSetUser(ctx, "shards", "on", ">pw", "allkeys", "allchannels", "+@all", "-cluster|slots").Err())
 		require.NoError(t, clienttest.Open(t, "redis+cluster://shards:pw@"+node.Addr()).Lock("a").Do(ctx, nothing))
 	}
+}
+
+// CLUSTER SLOTS doesn't list a primary until its first slot has arrived.
+func TestCallsFollowASlotToAPrimaryWithoutSlots(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	ctx, from := t.Context(), redistest.StartCluster(t, 1).Nodes()[0]
+	to := redistest.Start(t, redistest.NodeArgs(redistest.Hang)...)
+	source, target := from.Client(t), to.Client(t)
+	host, port, _ := strings.Cut(to.Addr(), ":")
+	require.NoError(t, source.ClusterMeet(ctx, host, port).Err())
+	slot := keys.Slot("name")
+	eventually(t, "the nodes know each other", func() bool {
+		return strings.Contains(target.ClusterInfo(ctx).Val(), "cluster_state:ok") &&
+			target.Do(ctx, "cluster", "setslot", slot, "importing", source.ClusterMyID(ctx).Val()).Err() == nil &&
+			source.Do(ctx, "cluster", "setslot", slot, "migrating", target.ClusterMyID(ctx).Val()).Err() == nil
+	})
+	rdb, err := holdfast.Dial("redis+cluster://" + from.Addr() + "?read_only=true") // its queries go to a chosen node
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, rdb.Close()) })
+	l := newClient(t, rdb).Lock("name")
+	require.NoError(t, l.Do(ctx, func(ctx context.Context) error {
+		held, err := l.IsHeld(ctx)
+		require.True(t, held, err)
+		return err
+	}))
+}
+
+// A node that has lost its configuration takes the address of a primary, which the others then list without one.
+func TestListingReportsAPrimaryWithoutAnAddress(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	ctx, nodes := t.Context(), redistest.StartCluster(t, 2, "--cluster-require-full-coverage", "no").Nodes()
+	dir := nodes[1].Client(t).ConfigGet(ctx, "dir").Val()["dir"]
+	nodes[1].Kill()
+	require.NoError(t, os.Remove(filepath.Join(dir, "nodes.conf")))
+	nodes[1].Restart()
+	admin := nodes[0].Client(t)
+	eventually(t, "the address is dropped", func() bool { return strings.Contains(admin.ClusterNodes(ctx).Val(), "noaddr") })
+	var last error
+	for _, err := range clienttest.Open(t, "redis+cluster://"+nodes[0].Addr()).Locks(ctx, "*") {
+		last = err
+	}
+	require.ErrorIs(t, last, holdfast.ErrUnavailable)
 }
