@@ -3,7 +3,6 @@ package transport
 import (
 	"context"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -34,7 +33,8 @@ type conns struct {
 	pools
 	using [poolCount]int // by the batches in flight that didn't have to open theirs
 	// arriving is how many of those have yet to reach go-redis, which still counts their connections as idle.
-	arriving [poolCount]atomic.Int32
+	arriving [poolCount]int
+	gets     [poolCount]uint32 // poolState.gets when arriving was last updated
 
 	opening    [classCount]int // by the class of the batch for which each is opened
 	openedAt   time.Time       // when the latest of those began
@@ -62,13 +62,21 @@ func (c *conns) allOpening() int {
 	return c.opening[plain] + c.opening[replicated] + c.opening[readOnly]
 }
 
-// lookUnreserved is look, without the idle connections that batches are about to take. A batch may have reached go-redis
-// and still have none, because hooks run first, and a pipeline that falls back to the main pool first tries to connect.
+// lookUnreserved is look, without the idle connections that batches are about to take. Hooks run first, so only the pool's
+// count shows that a batch has its connection. The application's commands raise that count too, hence the second limit.
 func (c *conns) lookUnreserved(node redis.UniversalClient) (poolStates, bool) {
-	arriving := [poolCount]int{int(c.arriving[mainPool].Load()), int(c.arriving[pipelinePool].Load())}
 	free, ok := c.look(node)
-	for id := range free {
-		free[id].idle = min(free[id].idle-arriving[id], free[id].open-c.using[id])
+	mayRace := false
+	for id, pool := range free {
+		waiting := min(c.arriving[id], c.using[id])
+		mayRace = mayRace || waiting > 0 && pool.idle > 0
+		c.arriving[id], c.gets[id] = max(min(c.arriving[id]-int(pool.gets-c.gets[id]), waiting), 0), pool.gets
+	}
+	if mayRace { // go-redis reads the idle connections before the count, and a batch may have taken one in between
+		free, ok = c.look(node)
+	}
+	for id, pool := range free {
+		free[id].idle = min(pool.idle-c.arriving[id], pool.open-c.using[id])
 	}
 	return free, ok
 }
@@ -201,17 +209,10 @@ func (c *conns) take(b *batch) {
 		c.openedAt = b.sentAt
 	} else {
 		c.using[b.route.pool]++
-		c.arriving[b.route.pool].Add(1)
+		c.arriving[b.route.pool]++
 	}
 	if c.silentSince.IsZero() {
 		c.silentSince = b.sentAt
-	}
-}
-
-// arrive records that a batch is about to take its connection. It needs no mutex.
-func (c *conns) arrive(b *batch) {
-	if !b.route.opens {
-		c.arriving[b.route.pool].Add(-1)
 	}
 }
 

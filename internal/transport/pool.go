@@ -43,7 +43,8 @@ func mainPoolSize(o *redis.Options) int { return min(o.PoolSize, cmp.Or(o.MaxAct
 // poolState is one pool at a moment.
 type poolState struct {
 	open, idle int
-	isFull     bool // it opens no further connection
+	isFull     bool   // it opens no further connection
+	gets       uint32 // how often a connection was taken; it wraps around
 }
 
 func (p poolState) isExhausted() bool { return p.idle <= 0 && p.isFull }
@@ -64,13 +65,13 @@ func (p *pools) look(node redis.UniversalClient) (free poolStates, ok bool) {
 	if !ok {
 		return free, false
 	}
-	state := func(id poolID, idle, total uint32) poolState {
-		return poolState{open: int(total), idle: int(idle), isFull: int(total) >= p.size[id]}
+	state := func(id poolID, s redis.PoolStats) poolState {
+		return poolState{open: int(s.TotalConns), idle: int(s.IdleConns), isFull: int(s.TotalConns) >= p.size[id], gets: s.Hits + s.Misses}
 	}
 	stats := client.PoolStats()
-	free[mainPool], free[pipelinePool] = state(mainPool, stats.IdleConns, stats.TotalConns), poolState{isFull: true}
+	free[mainPool], free[pipelinePool] = state(mainPool, *stats), poolState{isFull: true}
 	if own := stats.PipelineStats; own != nil {
-		free[pipelinePool] = state(pipelinePool, own.IdleConns, own.TotalConns)
+		free[pipelinePool] = state(pipelinePool, redis.PoolStats(*own))
 	}
 	return free, true
 }

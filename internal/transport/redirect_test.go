@@ -171,7 +171,6 @@ func sendTogether(t *testing.T, r *Transport, calls []script.Call) (replies []ch
 	s.enqueue(occupant)
 	require.True(t, s.await(occupant))
 	defer s.finish(occupant)
-	s.conns.arrive(occupant)
 	for _, call := range calls {
 		got := make(chan script.Reply, 1)
 		replies = append(replies, got)

@@ -84,7 +84,6 @@ func (t *Transport) sendBatch(ctx context.Context, s *server, b *batch) *batch {
 			b.asksRole, b.needsNode = b.asksRole || follower.asksRole, b.needsNode || follower.needsNode
 		}
 	}
-	s.conns.arrive(b)
 	t.write(ctx, s, b)
 	return b
 }

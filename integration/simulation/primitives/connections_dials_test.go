@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 )
 
 // slowDials returns a go-redis client with the timeouts of holdfast.Open, and the time that each of its dials takes from
@@ -175,6 +176,28 @@ func TestTwoBatchesDoNotCountOnOneConnection(t *testing.T) {
 		}
 		require.NoError(s, all.Wait())
 		require.Less(s, time.Since(start), bubble.Moment)
+	})
+}
+
+// Connections whose handshake hangs count as open, so the number of open connections doesn't show that the one is taken.
+func TestTwoBatchesDoNotCountOnOneConnectionWhileHandshakesHang(t *testing.T) {
+	play(t, func(s scene) {
+		proxy, rdb := s.DialVia(0, bubble.RoundTrip, func(o *redis.Options) { o.ReadTimeout = commandTimeout / 2 })
+		c := s.Client(rdb, holdfast.WithoutReports())
+		isLocked := func() error { return bubble.ErrOf(c.Lock("n").IsLocked(s.Ctx)) }
+		require.NoError(s, isLocked())
+		proxy.Add(faultproxy.Rule{Match: func(cmd []string) bool { return cmd[0] == "hello" && len(cmd) > 1 }, Do: faultproxy.DropRequest})
+		rdb.AddHook(slowHook{})
+
+		start := time.Now()
+		var all errgroup.Group
+		for range 200 {
+			all.Go(isLocked)
+			all.Go(func() error { return lockAndUnlock(s.Ctx, c, fmt.Sprint(time.Now().UnixNano())) })
+			time.Sleep(slowHookTime * 7 / 10)
+		}
+		require.NoError(s, all.Wait())
+		require.Less(s, time.Since(start), settle)
 	})
 }
 
