@@ -165,7 +165,7 @@ type busyError struct{ cause *errs.NotAcquiredError }
 
 func (r busyError) Error() string {
 	text := fmt.Sprintf("%v: limiter %s: %d permits", errs.ErrNotAcquired, errs.Quote(r.cause.Name), r.cause.Wanted)
-	if r.cause.Remaining < 0 {
+	if r.cause.Remaining <= 0 {
 		return text
 	}
 	return fmt.Sprintf("%s, available in %v", text, r.cause.Remaining)

@@ -56,7 +56,7 @@ func (e *NotAcquiredError) describe() string {
 	case e.Unset:
 		return fmt.Sprintf("%s: wanted %d, but the number of permits was never set or was deleted; call TrySetPermits, or use WithLimit on an ExpirableSemaphore",
 			prefix, e.Wanted)
-	case e.Wanted > 0 && e.Remaining < 0:
+	case e.Wanted > 0 && e.Remaining <= 0:
 		return fmt.Sprintf("%s: wanted %d, free %d", prefix, e.Wanted, e.Free)
 	case e.Wanted > 0:
 		return fmt.Sprintf("%s: wanted %d, free %d; enough may be free in %v", prefix, e.Wanted, e.Free, e.Remaining)
@@ -64,6 +64,12 @@ func (e *NotAcquiredError) describe() string {
 	holder, released := strings.CutPrefix(e.Holder, "done.")
 	client, _, hasClient := strings.Cut(holder, ":")
 	switch {
+	case released && e.Remaining <= 0:
+		return fmt.Sprintf("%s was released by %s and is still reserved", prefix, client)
+	case e.Remaining == 0 && hasClient:
+		return fmt.Sprintf("%s is held by %s", prefix, client)
+	case e.Remaining == 0:
+		return prefix + " is busy: it may be passing to another waiter"
 	case released:
 		return fmt.Sprintf("%s was released by %s and stays reserved for another %v", prefix, client, e.Remaining)
 	case e.Remaining < 0 && hasClient:

@@ -35,7 +35,7 @@ type result struct {
 	holderID    string // of a busy lock, if the script knows it
 	isString    bool   // another library holds the lock, and won't announce its release
 
-	// The fifth element is one of these, if the reply has no sixth.
+	// The fifth element is one of these, unless the reply is a fair lock's.
 	writerWaits bool         // after a read-write lock's grant or update, or a reader's busy reply
 	clients     sched.Status // after a busy reply or a release
 	// The fifth and sixth elements of a fair lock's reply.
@@ -86,7 +86,9 @@ func parseList(reply script.Reply, kind commandKind) result {
 		status, _ := list[4].(string)
 		res.clients = sched.ParseStatus(status)
 	}
-	if len(list) > 5 {
+	if len(list) > 5 && res.writerWaits {
+		res.holderID, _ = list[5].(string)
+	} else if len(list) > 5 {
 		res.head, _ = list[4].(string)
 		missing, _ := list[5].([]any)
 		for _, id := range missing {

@@ -397,7 +397,7 @@ func TestReadersBehindAWaitingWriterAreShownAsSuch(t *testing.T) {
 		defer calls.Wait()
 		calls.Go(func() {
 			_, err := app.RWLock("books").Write().Lock(ctx)
-			assert.Regexp(s, `held for up to 2\d\.`, err)
+			assert.Regexp(s, `held by dead/\S+ for up to 2\d\.`, err)
 		})
 		time.Sleep(bubble.Moment)
 		readersLine := lineBelow()
@@ -408,11 +408,13 @@ func TestReadersBehindAWaitingWriterAreShownAsSuch(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		var busy *holdfast.NotAcquiredError
 		require.ErrorAs(s, read(holdfast.Wait(0)), &busy)
-		require.Regexp(s, `up to 26\.9.*behind a waiting writer`, busy)
+		require.Regexp(s, `held by dead/\S+ for up to 26\.9.*behind a waiting writer`, busy)
 
 		waits := s.waits(app)
 		require.Len(s, waits.Waits, 2)
 		require.False(s, waits.Waits[0].BehindWriter)
+		require.Equal(s, "dead (no report)", waits.Waits[0].Holder())
+		require.NotEmpty(s, s.logged("blocker=dead/"))
 		require.Contains(s, waits.Waits[1].Holder(), "behind a waiting writer")
 		require.Contains(s, waits.Bottlenecks()[0].String(), "readers behind a waiting writer: 50")
 		response := httptest.NewRecorder()

@@ -317,3 +317,16 @@ func TestReaderThatReplacesTheLastOneMissesNoRelease(t *testing.T) {
 		s.RequireElapsed(start, 0, 3, "the reader entered")
 	})
 }
+
+func TestBusyReadWriteLockNamesAHolder(t *testing.T) {
+	play(t, func(s scene) {
+		ours, theirs := s.Connect().RWLock("n"), s.Connect().RWLock("n")
+		for _, pair := range [][2]holdfast.Locker{{theirs.Read(), ours.Write()}, {theirs.Write(), ours.Write()}, {theirs.Write(), ours.Read()}} {
+			h := s.lock(pair[0])
+			var busy *holdfast.NotAcquiredError
+			require.ErrorAs(s, bubble.ErrOf(pair[1].TryLock(s.Ctx)), &busy)
+			require.Equal(s, h.Owner(), busy.Holder)
+			s.unlock(h)
+		}
+	})
+}
