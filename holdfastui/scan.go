@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/inspect"
+	"github.com/holdfast-go/holdfast/internal/listing"
 )
 
 const (
@@ -29,7 +30,7 @@ type scan struct {
 func (h *handler) scan(ctx context.Context, pattern string) *scan {
 	return h.scans.get(pattern, func() *scan {
 		s := &scan{Began: time.Now()}
-		s.Incomplete = !h.collect(ctx, pattern, s)
+		s.Incomplete = !h.collect(listing.ForHolds(ctx), pattern, s)
 		if s.Incomplete {
 			s.LacksJobs = !h.collect(inspect.WithOnlyJobs(ctx), pattern, s)
 		}
@@ -39,7 +40,7 @@ func (h *handler) scan(ctx context.Context, pattern string) *scan {
 
 // collect adds the names that match pattern to s, and reports whether it found all of them within its limits.
 func (h *handler) collect(ctx context.Context, pattern string, s *scan) bool {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.maxScanTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), listing.TimeLimit(ctx, h.maxScanTime))
 	defer cancel()
 	limit := len(s.Locks) + h.maxNames
 	for info, err := range h.client.Locks(ctx, pattern) {

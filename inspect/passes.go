@@ -58,9 +58,10 @@ func mainKeyOfRecord(key string) string {
 	return main
 }
 
-// passesFor returns the passes that find the primitives and jobs whose main keys match p.
-func passesFor(p string) []pass {
-	passes := primitivePasses(p)
+// passesFor returns the passes that find the primitives and jobs whose main keys match p. helpers is
+// helperPattern or queuePrefix.
+func passesFor(p, helpers string) []pass {
+	passes := primitivePasses(p, helpers)
 	if strings.HasSuffix(p, "*") && !strings.HasSuffix(p, `\*`) { // a record's key begins with the main key
 		passes[0].jobs = p
 		return passes
@@ -76,11 +77,11 @@ const permitsSuffix = ":timeout"
 
 // primitivePasses returns the passes that find the primitives whose main keys match p. One without a main key, such as a
 // free fenced lock or a semaphore whose limit is an argument, is found through its helper keys.
-func primitivePasses(p string) []pass {
+func primitivePasses(p, helpers string) []pass {
 	passes := []pass{
 		newPass(p, skipHelper),
-		newPass(helperPattern+"{"+p+"}", mainKeyOfWrapped),
-		newPass(helperPattern+p, mainKeyOfUnwrapped),
+		newPass(helpers+"{"+p+"}", mainKeyOfWrapped),
+		newPass(helpers+p, mainKeyOfUnwrapped),
 	}
 	wrapped := func(key string) string { return ifWrapped(trimPermitsSuffix(key)) }
 	unwrapped := func(key string) string { return ifUnwrapped(trimPermitsSuffix(key)) }
@@ -126,9 +127,12 @@ func unwrap(s string) string {
 // match part of the name.
 const helperPattern = "redisson_lock_[tq][ou][ke][eu][ne]:"
 
+// queuePrefix begins the key of a fair lock's queue.
+const queuePrefix = "redisson_lock_queue:"
+
 // trimHelperPrefix returns what follows the prefix of a token or queue key, or "" for any other key.
 func trimHelperPrefix(key string) string {
-	for _, label := range []string{"redisson_lock_token:", "redisson_lock_queue:"} {
+	for _, label := range []string{"redisson_lock_token:", queuePrefix} {
 		if rest, ok := strings.CutPrefix(key, label); ok {
 			return rest
 		}
@@ -160,7 +164,7 @@ func ifUnwrapped(s string) string {
 
 // skipHelper returns key, or "" if it is a helper key.
 func skipHelper(key string) string {
-	for _, label := range []string{"redisson_lock_token:", "redisson_lock_queue:", "redisson_lock_timeout:", "redisson_unlock_latch:"} {
+	for _, label := range []string{"redisson_lock_token:", queuePrefix, "redisson_lock_timeout:", "redisson_unlock_latch:"} {
 		if strings.HasPrefix(key, label) {
 			return ""
 		}

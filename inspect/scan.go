@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/listing"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -66,7 +67,11 @@ func (w *walk) run(pattern string) error {
 		return err
 	}
 	keyPattern := w.mapper.pattern(pattern)
-	passes := passesFor(keyPattern)
+	helpers := helperPattern
+	if listing.IsForHolds(w.ctx) {
+		helpers = queuePrefix
+	}
+	passes := passesFor(keyPattern, helpers)
 	if wantsOnlyJobs(w.ctx) {
 		passes, w.count = []pass{jobPass(keyPattern)}, jobScanCount
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/inspect"
+	"github.com/holdfast-go/holdfast/internal/listing"
 )
 
 type lsCmd struct {
@@ -69,6 +70,9 @@ func (c *lsCmd) Run(p *program) error {
 		if c.Jobs {
 			s.ctx = inspect.WithOnlyJobs(s.ctx)
 		}
+		if c.searchesHolds() {
+			s.ctx = listing.ForHolds(s.ctx)
+		}
 		var shown []holdfast.Info
 		var firstErr error // the error of the first unreadable name
 		var reportsErr error
@@ -125,6 +129,9 @@ func (c *lsCmd) explainReports(p *program, s *session, err error, foundNothing b
 		p.suggestPrefix(s)
 	}
 }
+
+// searchesHolds reports whether the flags exclude every name that is free.
+func (c *lsCmd) searchesHolds() bool { return c.Stuck || c.Held || c.Longer > 0 }
 
 // streams reports whether names are printed as they are found. There may be millions of them.
 func (c *lsCmd) streams() bool { return c.JSON && c.Sort == "" && !c.Jobs }
@@ -215,6 +222,8 @@ func (c *lsCmd) explainEmpty(p *program, s *session, matched, undecided int) str
 		return countNames(matched) + " found, only free fenced locks; use --all to list them"
 	case c.Jobs:
 		return fmt.Sprintf("no scheduled job matches '%s'; %s", escape(p.prefix+c.Pattern), p.prefixAdvice())
+	case c.searchesHolds(): // there may be free fenced locks
+		return fmt.Sprintf("nothing that matches '%s' is held", escape(p.prefix+c.Pattern))
 	case c.Pattern == "*" && p.prefix != "":
 		return fmt.Sprintf("no name begins with '%s'", escape(p.prefix))
 	case c.Pattern == "*":

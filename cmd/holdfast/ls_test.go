@@ -120,8 +120,9 @@ func TestLsExplainsAnEmptyList(t *testing.T) {
 		name + ":x":                 "holdfast: no name matches '" + name + ":x'\n",
 		name + ":x*":                "holdfast: no name matches '" + name + ":x*'\n",
 		name + "-fenced":            "holdfast: 1 name found, only free fenced locks; use --all to list them\n",
-		name + "* --held":           "holdfast: 2 names found, none held\n",
+		name + "* --held":           "holdfast: 1 name found, none held\n",
 		name + ":semaphore --stuck": "holdfast: 1 name found, none stuck\n",
+		name + "-fenced --held":     "holdfast: nothing that matches '" + name + "-fenced' is held\n",
 		name + " --json":            "",
 	} {
 		code, stdout, stderr := holdfastCall(t, append([]string{"ls"}, strings.Fields(args)...)...)
@@ -178,4 +179,31 @@ func TestLsCountsNamesOfUnknownAge(t *testing.T) {
 	require.Equal(t, "holdfast: 100 names found, none stuck\n", stderr, "nobody waits")
 	code, _, stderr = holdfastRun(t, "ls", "--stuck-after=-1s")
 	require.Equal(t, 64, code, stderr)
+}
+
+func TestSearchForHoldsRunsNoScriptForAToken(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	admin, c := server.Client(t), clienttest.Open(t, server.URL()+unhurried)
+	for i := range 200 {
+		require.NoError(t, admin.Set(t.Context(), fmt.Sprintf("redisson_lock_token:{seat:%d}", i), 1, 0).Err())
+	}
+	h, err := c.FencedLock("seat:7").Lock(t.Context())
+	require.NoError(t, err)
+	defer func() { require.NoError(t, h.Unlock(t.Context())) }()
+	ls := func(flag string) (stdout string, scripts int) {
+		require.NoError(t, admin.ConfigResetStat(t.Context()).Err())
+		code, stdout, stderr := inProcess(nil, "ls", flag, "--redis", server.URL()+unhurried)
+		require.Zero(t, code, stderr)
+		_, err := fmt.Sscanf(admin.InfoMap(t.Context(), "commandstats").Item("Commandstats", "cmdstat_evalsha"), "calls=%d", &scripts)
+		require.NoError(t, err)
+		return stdout, scripts
+	}
+	for _, flag := range []string{"--stuck", "--held", "--longer-than=1h"} {
+		stdout, scripts := ls(flag)
+		require.Less(t, scripts, 20, flag)
+		require.Equal(t, flag == "--held", strings.Contains(stdout, "seat:7"))
+	}
+	stdout, _ := ls("--all")
+	require.Equal(t, 200, strings.Count(stdout, "seat:"))
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/holdfastui"
+	"github.com/holdfast-go/holdfast/internal/listing"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlimiter"
 	"github.com/holdfast-go/holdfast/rsemaphore"
@@ -30,7 +31,10 @@ type service struct {
 func startService(t *testing.T) *service {
 	s := &service{t: t, redis: redistest.Start(t)}
 	mux := http.NewServeMux()
-	mux.Handle("/admin/locks", holdfastui.Handler(s.open("ui")))
+	page := holdfastui.Handler(s.open("ui"))
+	mux.HandleFunc("/admin/locks", func(w http.ResponseWriter, r *http.Request) { // a scan must finish on any machine
+		page.ServeHTTP(w, r.WithContext(listing.WithTimeLimit(r.Context(), redistest.Hang)))
+	})
 	s.site = httptest.NewServer(mux)
 	t.Cleanup(s.site.Close)
 	t.Cleanup(s.calls.Wait)
