@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/listing"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
@@ -16,13 +17,22 @@ import (
 // were any holders. When it returns, the holders' contexts are canceled with the cause holdfast.ErrLost. The lock or
 // the permits are free again, and a semaphore keeps its size.
 //
-// Holders whose client was not created by [Server.Client] notice only within a third of their lease. For such holders,
-// name must be the full key in Redis.
+// name may also be the full key in Redis. It must be for holders whose client was not created by [Server.Client], and
+// those notice only within a third of their lease.
 func (s *Server) Lose(ctx context.Context, name string) (bool, error) {
 	s.mu.Lock()
-	clients := slices.Clone(s.clients)
+	all, isDown := slices.Clone(s.clients), s.state == down
 	s.mu.Unlock()
-	if lost, err := loseLock(ctx, clients, name); lost || err != nil {
+	clients := make([]namingClient, len(all))
+	for i, c := range all {
+		clients[i] = namingClient{c, name}
+	}
+	if !isDown {
+		if err := resolveKey(ctx, clients, name); err != nil {
+			return false, err
+		}
+	}
+	if lost, err := loseLock(ctx, clients); lost || err != nil {
 		return lost, err
 	}
 	if lost, err := s.losePermits(ctx, clients, name); lost || err != nil {
@@ -33,10 +43,38 @@ func (s *Server) Lose(ctx context.Context, name string) (bool, error) {
 	return lost, nil
 }
 
+// namingClient is a client, and its name for what is to be lost.
+type namingClient struct {
+	*holdfast.Client
+	name string
+}
+
+// resolveKey gives each client the name that it maps to key. It changes nothing if key is also a client's name for something
+// that is held.
+func resolveKey(ctx context.Context, clients []namingClient, key string) error {
+	resolved := slices.Clone(clients)
+	for i, c := range clients {
+		for info, err := range c.Locks(listing.ForHolds(ctx), "*") {
+			switch {
+			case errors.Is(err, holdfast.ErrClosed), errors.Is(err, holdfast.ErrInvalid): // those clients hold nothing
+			case err != nil:
+				return err
+			case info.Key == key:
+				resolved[i].name = info.Name
+			case info.Name == key && info.Held():
+				return nil
+			}
+		}
+	}
+	copy(clients, resolved)
+	return nil
+}
+
 // loseLock ends the holds that clients have of a lock.
-func loseLock(ctx context.Context, clients []*holdfast.Client, name string) (lost bool, err error) {
+func loseLock(ctx context.Context, clients []namingClient) (lost bool, err error) {
 	var held []rlock.Locker // collect them first, before a waiter acquires the lock
 	for _, c := range clients {
+		name := c.name
 		for _, h := range c.Holds() {
 			switch {
 			case h.Name != name:
@@ -65,15 +103,15 @@ func loseLock(ctx context.Context, clients []*holdfast.Client, name string) (los
 const permitsSuffix = ":timeout"
 
 // losePermits ends all permits of a semaphore.
-func (s *Server) losePermits(ctx context.Context, clients []*holdfast.Client, name string) (lost bool, err error) {
+func (s *Server) losePermits(ctx context.Context, clients []namingClient, name string) (lost bool, err error) {
 	var keys []string
 	s.clock.withKeys(func() { keys = s.mini.Keys() })
 	if !slices.ContainsFunc(keys, func(key string) bool { return strings.HasSuffix(key, permitsSuffix) }) {
 		return false, nil
 	}
-	users := map[string][]*holdfast.Client{name: nil} // by the key to which they map name
+	users := map[string][]namingClient{name: nil} // by the key to which they map name
 	for _, c := range clients {
-		info, err := c.Inspect(ctx, name)
+		info, err := c.Inspect(ctx, c.name)
 		switch {
 		case err == nil:
 			users[info.Key] = append(users[info.Key], c)
@@ -89,7 +127,7 @@ func (s *Server) losePermits(ctx context.Context, clients []*holdfast.Client, na
 		lost = lost || len(ids) > 0
 		for _, c := range clients {
 			for _, id := range ids { // a holder learns of the loss when its release finds the permit missing
-				err := c.ExpirableSemaphore(name).Release(ctx, id)
+				err := c.ExpirableSemaphore(c.name).Release(ctx, id)
 				if err != nil && !errors.Is(err, holdfast.ErrNotHeld) && !errors.Is(err, holdfast.ErrClosed) {
 					return lost, err
 				}

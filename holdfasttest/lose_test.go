@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/rlock"
 )
 
 func TestLoseEndsPermitsAndKeepsTheSemaphore(t *testing.T) {
@@ -68,5 +69,25 @@ func TestSemaphoreWithALimitIsListedAndCanBeLost(t *testing.T) {
 		require.True(t, lost)
 		require.ErrorIs(t, context.Cause(p.Context()), holdfast.ErrLost)
 		require.Empty(t, listed())
+	})
+}
+
+func TestLoseAcceptsTheFullKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, s := t.Context(), NewServer(t)
+		c := s.Client(holdfast.WithPrefix("app:"))
+		for name, do := range map[string]func(context.Context, func(context.Context) error, ...rlock.Option) error{
+			"plain": c.Lock("plain").Do, "fair": c.FairLock("fair").Do, "fenced": c.FencedLock("fenced").Do,
+			"read": c.RWLock("read").Read().Do, "write": c.RWLock("write").Write().Do,
+			"permit": c.ExpirableSemaphore("permit").WithLimit(1).Do,
+		} {
+			require.ErrorIs(t, do(ctx, func(held context.Context) error {
+				lost, err := s.Lose(ctx, "app:"+name)
+				require.NoError(t, err)
+				require.True(t, lost, name)
+				require.ErrorIs(t, context.Cause(held), holdfast.ErrLost, name)
+				return nil
+			}), holdfast.ErrLost)
+		}
 	})
 }

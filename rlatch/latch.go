@@ -47,8 +47,13 @@ func NewLatch(s *core.Services, name string) *Latch {
 	}
 	o.SetOperations(latchScript, "a string that is not a count", l.openedKey)
 	if s.Runner.MayShard && strings.Contains(key, "{") {
-		o.SetInvalid(errs.Invalid("name %s: on a cluster, a latch name cannot contain braces, "+
-			"because its channel %s and its key would be in different slots", errs.Quote(name), errs.Quote(l.channel)))
+		cause, remedy := "a latch name cannot contain braces", "remove them"
+		if !strings.Contains(name, "{") {
+			cause = "a latch cannot have the client's prefix or name mapper, which puts braces into its key " + errs.Quote(key)
+			remedy = "get latches from a client whose prefix has no braces"
+		}
+		o.SetInvalid(errs.Invalid("name %s: on a cluster, %s: its channel %s and its key would be in different slots; %s, "+
+			"or give every client of the latch WithShardedPubSub(Off)", errs.Quote(name), cause, errs.Quote(l.channel), remedy))
 	}
 	return l
 }

@@ -170,6 +170,11 @@ func TestNamesWithBracesAreRejectedOnACluster(t *testing.T) {
 	require.ErrorIs(t, err, holdfast.ErrInvalid)
 	require.ErrorContains(t, err, "redisson_countdownlatch__channel__{x{y}z}")
 
+	tagged := clienttest.New(t, redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{redistest.For(t).Addr()}}), holdfast.WithPrefix("{shop}:"))
+	_, err = tagged.Latch("import").TrySetCount(t.Context(), 1)
+	require.ErrorContains(t, err, `prefix or name mapper, which puts braces into its key "{shop}:import"`)
+	require.ErrorContains(t, err, "a client whose prefix has no braces")
+
 	l := clienttest.Connect(t).Latch("x{y}z:" + t.Name())
 	set(t, l, 1)
 	require.NoError(t, l.CountDown(t.Context()))

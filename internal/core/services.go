@@ -80,7 +80,10 @@ func (s *Services) Key(name string) (string, error) {
 		return "", err
 	}
 	key := s.MapName(name)
-	return key, keys.Check(key)
+	if err := keys.Check(key); err != nil {
+		return key, fmt.Errorf("%w; the client's prefix or name mapper has made it from %s", err, errs.Quote(name))
+	}
+	return key, nil
 }
 
 // ReportsKey returns the key of the reports. A name mapper may panic or exit its goroutine on a name that the
