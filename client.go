@@ -82,45 +82,28 @@ type Client struct {
 	closeErr      error
 }
 
-// New returns a Client that uses rdb. It doesn't contact Redis. The caller still owns rdb, and must close it
-// after closing the Client. If a URL can describe your connection, prefer [Open], which sets the timeouts for you.
+// New returns a Client that uses rdb. It doesn't contact Redis or change rdb. Close rdb after the Client. If a URL can
+// describe your connection, prefer [Open], which needs none of these settings:
 //
-// rdb can be a *redis.Client, a failover client or a *redis.ClusterClient. A *redis.Ring is not supported: when a
-// shard fails, it moves keys to another shard, where a held lock appears to be free. A *redis.MultiDBClient is
-// unsafe for the same reason. New accepts it, but logs an error, and [Client.Diagnose] reports it. For a
-// *redis.AutoPipeliner, pass its underlying client.
+//   - ReadTimeout: 1.5 s, which is half of the default [WithCommandTimeout].
+//   - ContextTimeoutEnabled. Without it, disable MaintNotificationsConfig, which raises the timeouts and leaves no time
+//     for a retry.
+//   - DialerRetries: 1. DialTimeout: 3 s, but 15 s with TLS on a single server or under Sentinel. For a cluster with
+//     TLS, prefer a client from [Dial].
+//   - TLSConfig, also if your own Dialer does the handshake.
+//   - On a cluster, an ACL user without cluster|shards. Otherwise go-redis refuses a primary for two node timeouts
+//     after a stall, which can cost holds.
+//   - Hooks that wait for the next hook, and don't retry. A retry makes errors less exact, and can charge a quota's
+//     Allow twice.
+//   - For a password that expires, a CredentialsProviderContext that returns a cached token, as in the example.
 //
-// rdb can also be a wrapper that embeds one of these clients, or that returns the client from a method with the
-// signature Unwrap() redis.UniversalClient. Commands go through the wrapper, except for those that holdfast sends directly
-// to a node of a cluster, which also miss the cluster client's own hooks. Some pipelines go through its method Watch, without
-// keys. Any other wrapper must wrap a single-server client or a failover client.
+// rdb can be a *redis.Client, a failover client or a *redis.ClusterClient. A *redis.Ring is refused, because it moves
+// keys when a shard fails, and a held lock then appears to be free. A *redis.MultiDBClient is unsafe for the same
+// reason, and is logged as an error. For a *redis.AutoPipeliner, pass its underlying client.
 //
-// New doesn't change the settings of rdb. If a timeout or backoff is 100 s or more, the log and [Client.Diagnose] warn
-// that it may lack its unit. Configure rdb as follows:
-//
-//   - Set ReadTimeout to 1.5 s, which is half of the default command timeout. See [WithCommandTimeout].
-//   - Set ContextTimeoutEnabled. On a single server without TLS, that also cuts the time of an uncontended lock by
-//     about a third, because the calling goroutine then sends the command itself. If there is no reply within 50 ms,
-//     that connection is closed and the Client retries in the background. Without this setting, disable the maintenance
-//     notifications of go-redis (MaintNotificationsConfig), which raise its timeouts and leave no time for a retry.
-//   - If your own Dialer does the TLS handshake, set TLSConfig too, so that the Client knows that connections are
-//     expensive.
-//   - Set DialerRetries to 1. Set DialTimeout to 15 s with TLS on a single server or under Sentinel, and otherwise to
-//     3 s. After a stall, Redis may need 15 s for the handshakes of a fleet. But on a cluster, go-redis may spend all
-//     its dials on a dead node before it looks for the next primary. With TLS, prefer a cluster client from
-//     [Dial], whose handshakes go on after their dials have timed out.
-//   - On a cluster, deny the ACL user cluster|shards, so that go-redis loads the slot map with CLUSTER SLOTS, as a client
-//     of Open or Dial does. Otherwise it refuses a primary for two node timeouts after a stall, which can cost holds.
-//   - Make each hook wait for the next hook and return its result. A command that a hook abandons may still run.
-//   - Don't retry in a hook. Every call but a quota's Allow would still take effect once. But the Client can't see why
-//     the earlier attempt failed, so errors are less exact: Unlock may overlook a loss, or report one after a failover.
-//
-// For a password that expires, such as an IAM token of ElastiCache, set CredentialsProviderContext, as the example
-// does. Return a cached token, because the function's time counts toward the timeout of the command that opens the
-// connection. Holds survive when the server closes old connections.
-//
-// go-redis doesn't move subscriptions to the new primary after a Sentinel failover. So while a failover client has
-// waiters and receives no messages, it sends CLIENT INFO twice per second to detect a new primary.
+// rdb can also be a wrapper. Around a cluster client, it must embed that client or have a method Unwrap()
+// redis.UniversalClient. Some commands go directly to a cluster's node, and miss the wrapper and the cluster client's
+// hooks.
 //
 // New returns [ErrInvalid] if rdb is nil or unsupported, or if an option is invalid.
 func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
@@ -284,29 +267,19 @@ func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option
 	}
 }
 
-// Shutdown releases all holds and closes the client. Waiters get [ErrClosed]. Call it when the process stops, as
-// in a rolling deploy, after the work under its locks has finished. Pass a fresh context, such as context.Background(),
-// because the context that stopped the process has already ended.
+// Shutdown releases all holds and closes the client. Waiters get [ErrClosed]. Call it when the process stops, after the
+// work under its locks has finished. Pass a fresh context, because the one that stopped the process has ended.
 //
-// Work that is still running is no longer protected. Its hold's context is canceled with the cause [ErrReleased], and
-// its Unlock returns [ErrNotHeld]. The functions of an election, a group, a [Job], [Ensure] and [Client.Idempotent] are
-// an exception: their contexts are canceled with the cause ErrClosed, but the locks that they run under stay held, and
-// Shutdown waits up to the command timeout for them to return. See [relection.Election.Run].
+// Work that is still running is no longer protected: its context is canceled with [ErrReleased]. The functions of an
+// election, a group, a [Job], [Ensure] and [Client.Idempotent] keep their locks instead. Their contexts are canceled
+// with ErrClosed, and Shutdown waits up to the command timeout for them.
 //
-// Shutdown blocks in two stages: first for the releases, then for requests that are still in flight. Each stage waits
-// at most the command timeout, even if ctx allows more. (With more than 1,000 names or requests, the timeout restarts
-// as long as Redis keeps replying.) Canceling ctx ends the wait early. In either case Shutdown then closes the client
-// as [Client.Close] does, but returns at most 200 ms after ctx has ended.
+// Shutdown waits at most one command timeout for the releases, and one for requests in flight, or longer with over
+// 1,000 names while Redis keeps replying. It returns at most 200 ms after ctx has ended.
 //
-// A permit with a fixed lease stays acquired if another client has extended it by its ID, beyond this client's lease.
-//
-// Locks and expirable permits that were not released by then are left to expire, and the error names them. The permits
-// of a plain semaphore have no lease. If their release is still unconfirmed, it is abandoned, and the permits may leak.
-//
-// The error joins the following:
-//
-//   - The errors of the releases.
-//   - [ErrUncertain] if a request in flight got no reply, or if one of the functions above hasn't returned.
+// What isn't released by then is left to expire, but the permits of a plain semaphore may leak. A permit with a fixed
+// lease also stays acquired if another client has extended it. The error joins those of the releases, and
+// [ErrUncertain] if a request got no reply or one of those functions hasn't returned.
 func (c *Client) Shutdown(ctx context.Context) error {
 	if err := checkContext(ctx, "Shutdown"); err != nil || task.IsClosed(c.services.Tasks.Done()) {
 		return errors.Join(err, c.Close())

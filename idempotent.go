@@ -24,35 +24,23 @@ type Result struct {
 	Replayed bool
 }
 
-// Idempotent calls fn and stores its result. If an earlier call with the same name has already stored a result,
-// Idempotent returns that result without calling fn. Use it for messages and requests that may arrive more than once.
-// For HTTP requests, use the middleware holdfasthttp.Idempotency, which is built on it. For a value that you keep in
-// your own store, such as a cache entry, use [Ensure].
+// Idempotent calls fn and stores its result for the duration keep. If an earlier call with the same name has stored a
+// result, Idempotent returns that instead. Use it for messages that may arrive more than once. For HTTP, use
+// holdfasthttp.Idempotency, and for a value in your own store, [Ensure].
 //
-// fn runs under the lock with the given name, and gets the hold's context. Its result is stored for the duration keep
-// before the lock is released, and only if the lock is still held. If fn returns an error, panics or calls
-// runtime.Goexit, nothing is stored, and the next call runs fn again. The same is true after a crash or a lost lock.
-// All keys that Idempotent creates expire.
+// fn runs under the lock with the given name, and gets the hold's context. If fn fails or panics, the process crashes
+// or the lock is lost, nothing is stored, and the next call runs fn again. The options are those of Locker.TryLock, so
+// only with [Wait] does a call wait for one that is running.
 //
-// By default Idempotent doesn't wait for a call that is still running. The options are those of Locker.TryLock. With
-// [Wait], all waiting calls return the result as soon as it is stored. If fn fails, one of the waiting calls takes
-// over.
-//
-// While Redis is unavailable, fn is not called. If Redis fails after fn has returned, the client keeps the lock and
-// retries storing the result in the background, for up to one lease or until the lock is lost. The retries use the
-// values of ctx, so ctx must not be a pooled context such as a *gin.Context.
-//
-// [Client.Shutdown] cancels the context of fn, and waits up to the command timeout for its result. After that it leaves
-// the lock to expire.
+// While Redis is unavailable, fn isn't called. If Redis fails after fn, the client retries storing the result for up to
+// a lease, with the values of ctx. So ctx must not be pooled, as a *gin.Context is.
 //
 // Errors:
 //
 //   - [ErrNotAcquired] if another call is running, or if the caller holds the lock with that name.
 //   - The error of fn. That can be the ErrNotAcquired of another lock; NotAcquiredError.Name tells which lock was busy.
-//   - [ErrLost], [ErrUncertain] or another error if storing the result failed. Result.Value is then still the value
-//     that fn returned.
-//   - [ErrNotReplicated] if too few replicas acknowledge a stored result within the command timeout. The result is then
-//     not replayed.
+//   - [ErrLost], [ErrUncertain] or another error if storing the result failed. Result.Value is still the value of fn.
+//   - [ErrNotReplicated] if too few replicas acknowledge a stored result, which is then not replayed.
 //   - [ErrInvalid] if fn is nil, or keep is less than a millisecond.
 //   - The other errors of TryLock.
 func (c *Client) Idempotent(ctx context.Context, name string, keep time.Duration,

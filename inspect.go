@@ -61,28 +61,19 @@ func (c *Client) Inspect(ctx context.Context, name string) (Info, error) {
 }
 
 // Locks iterates over the locks, semaphores, latches, rate limiters, quotas and jobs whose names match a Redis glob
-// pattern, such as h*llo, h?llo or h[ae]llo. It yields each name once.
+// pattern. It yields each name once.
 //
 //	for info, err := range client.Locks(ctx, "order:*") { … }
 //
-// Free locks don't exist in Redis and are not listed, except for fenced locks, which keep their token. Unrelated
-// keys are skipped. An unrelated integer looks like a semaphore, however, and is listed as KindCounter.
+// Free locks aren't listed, except for fenced locks and jobs, so use Info.Held to find what is held. An unrelated
+// integer is listed as KindCounter. The pattern and the results have no prefix. With a name mapper that does more than
+// add a prefix or a suffix, both are Redis keys.
 //
-// A job is listed for as long as its record exists, with Info.Job set. Between runs its Kind is KindFree, so use
-// Info.Held to find what is held.
+// Locks scans every key of every primary, so its result is no snapshot. A name that exists throughout is found, unless
+// its slot migrates. Memory grows with the number of names. See also [inspect.WithProgress] and [inspect.WithOnlyJobs].
 //
-// The pattern and the results use names without the client's prefix (see [WithPrefix]). The same applies to a name
-// mapper that only adds a prefix or a suffix. With any other mapper, the pattern matches Redis keys and Info.Name
-// is the key.
-//
-// Locks uses SCAN with a count of 1,000, visits the primaries of a cluster in turn, and pipelines its reads. An
-// unrelated key costs up to four plain commands; a script runs only for keys that look like a primitive. Each Info is
-// consistent, but the sequence as a whole is not a snapshot. A name that exists throughout the iteration is
-// found, unless its slot migrates. Memory use grows with the number of names. To follow a long iteration, see [inspect.WithProgress]. To list only
-// scheduled jobs, see [inspect.WithOnlyJobs].
-//
-// If an error concerns a single name, such as a key that the ACL user may not read, Info.Name is set and the
-// iteration continues. The following errors end it:
+// If an error concerns a single name, such as a key that the ACL user may not read, Info.Name is set and the iteration
+// continues. These errors end it:
 //
 //   - [ErrInvalid] if the pattern is empty.
 //   - [ErrUnavailable]. If one or two primaries have failed in a cluster with cluster-require-full-coverage no, it

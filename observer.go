@@ -75,38 +75,16 @@ type (
 	DeadlockFound = inspect.DeadlockFound
 )
 
-// WithObserver makes the client call f with an [Event] whenever a hold or permit changes state. Use it for metrics
-// and tracing. By default there is no observer, and events cost nothing.
+// WithObserver makes the client call f with an [Event] whenever a hold or permit changes state. By default there is no
+// observer, and events cost nothing. For OpenTelemetry, use module holdfastotel.
 //
-//	switch e := e.(type) {
-//	case holdfast.Wanted:        // a call has started, and may wait
-//	case holdfast.Acquired:      // e.Waited
-//	case holdfast.Refused:       // e.Waited, e.Err
-//	case holdfast.Released:      // e.Held, e.Err
-//	case holdfast.HoldLost:      // e.Held, e.Cause
-//	case holdfast.Renewed:       // e.Until
-//	case holdfast.RenewalFailed: // e.Err, e.Until
-//	case holdfast.DeadlockFound: // e.Deadlock, e.Victim
-//	}
-//	e.About() // Name, Kind, Owner, Permits, Election, Context
+// Each Acquired is followed by exactly one Released or HoldLost, at the latest during Close. That doesn't apply to
+// plain semaphores, rate limiters and quotas, whose permits have no holder. Each member of a MultiLock and each
+// expirable permit has its own events. Background events have context.Background as their Context.
 //
-// For a gauge of the locks and permits that callers are waiting for, add Permits on Wanted and subtract it on
-// Acquired and Refused.
-//
-// Each Acquired is followed by exactly one Released or HoldLost, at the latest during Close. Each member of a MultiLock
-// and each expirable permit has its own events. Plain semaphores, rate limiters and quotas are an exception, because
-// their permits have no holder. Their Acquired events may never be followed by a Released event. If a Released event
-// does follow, its Held is zero.
-//
-// For OpenTelemetry, use module holdfastotel, which builds on [WithInstrumentation]. An event's Context is
-// context.Background for background events such as renewals, and for calls without a context such as Hold.Detach.
-//
-// f is called concurrently, with no internal mutex held. It must not lock or unlock anything through the client.
-// A panic in f is recovered and logged.
-//
-// The events of a call are delivered on the caller's goroutine, so that call waits for f. Background renewals and
-// losses are queued and delivered in order, so f never delays a renewal or the end of a hold. If f falls 65,536
-// events behind, Renewed and RenewalFailed are dropped. [Client.Close] waits up to 2.1 s for the queue to drain.
+// f is called concurrently, and must not lock or unlock anything through the client. A panic in f is recovered and
+// logged. A call waits for f to handle its events. Renewals and losses are queued in order instead, and if f falls
+// 65,536 events behind, Renewed and RenewalFailed are dropped. [Client.Close] waits up to 2.1 s for that queue.
 func WithObserver(f func(Event)) Option {
 	if f == nil {
 		return invalidOption("WithObserver(nil): omit the option instead")

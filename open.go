@@ -11,53 +11,35 @@ import (
 	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
-// Open returns a Client with its own go-redis client, which [Client.Close] closes. It doesn't contact Redis.
-// The URL has one of these forms:
+// Open returns a Client with its own go-redis client, which [Client.Close] closes. It doesn't contact Redis. The URL
+// has one of these forms:
 //
 //	redis://[user:password@]host:port/db
 //	redis+sentinel://[user:password@]h1[:p1],h2[:p2]/db?master=name
 //	redis+cluster://[user:password@]h1[:p1],h2[:p2]/db
 //	unix://[user:password@]/path/to/socket?db=n
 //
-// The user and password are for Redis itself. Use the parameters sentinel_username and sentinel_password if the
-// sentinels require credentials. The default port is 6379 for Redis and 26379 for sentinels, and the default host
-// is localhost. On a cluster, a database other than 0 needs Valkey 9 with cluster-databases; other servers reject
-// every call.
+// Percent-encode special characters of the password, as [net/url.UserPassword] does. Sentinels have their own
+// sentinel_username and sentinel_password. The default port is 6379, or 26379 for sentinels. The scheme may have valkey
+// in place of redis. On a cluster, a database other than 0 needs Valkey 9.
 //
-// The scheme may be in upper case, and may have valkey in place of redis. White space, quotes and a byte order mark
-// around the URL are ignored. Any other part of the URL that Open doesn't support is an error. Percent-encode
-// special characters of the password, as [net/url.UserPassword] does: # is %23, / is %2F, ? is %3F and % is %25.
+// For TLS, write rediss in place of redis. These parameters then apply, and their files are read for each connection:
 //
-// Every form accepts the URL parameters of go-redis, such as read_timeout and pool_size. dial_timeout defaults to
-// the command timeout (see [WithCommandTimeout]). read_timeout defaults to half of it (at least 500 ms), which leaves
-// time for a retry. context_timeout_enabled is always on.
+//   - tls_ca_file has root certificates that replace the system's.
+//   - tls_cert_file and tls_key_file are the client's certificate and key.
+//   - tls_server_name is the name that server certificates must match. By default they must match the host being dialed
+//     or a host in the URL; with tls_verify_node_host, only the former.
 //
-// Give each duration a unit, as in read_timeout=1500ms. As in go-redis, a number without a unit means seconds. If a
-// timeout or backoff has no unit and is 100 or more, the log and [Client.Diagnose] warn of it.
+// Every form accepts the URL parameters of go-redis. Give each duration a unit, as in read_timeout=1500ms, because a
+// bare number means seconds.
 //
-// Unless the URL sets dial_timeout, or a max_active_conns below 10, a TLS handshake may take 15 s, and a later command
-// gets its connection. On a cluster, a dial then has at least 3 s. If the handshake outlasts its dial, its
-// connection waits up to 10 s for the next dial, and doesn't count toward max_active_conns meanwhile.
-//
-// A cluster URL may have read_only, route_by_latency and route_randomly. They matter only to [Dial], because holdfast
-// sends its commands to primaries.
-//
-// Unless the URL sets pipeline_pool_size, max_active_conns limits all connections to a server except the one for pub/sub.
-//
-// The maintenance notifications of go-redis are off, because they would raise the read timeout to 10 s.
-//
-// Closing a connection discards its unsent data, so a command whose packets were lost can't run later.
-//
-// For TLS, use the scheme rediss, rediss+sentinel or rediss+cluster. These parameters then apply:
-//
-//   - tls_ca_file is a PEM file of root certificates that replace the system's. It is reloaded for each connection. If
-//     that fails, the last good roots stay in use.
-//   - tls_cert_file and tls_key_file are the client's certificate and key. They are reloaded for each connection.
-//   - tls_server_name is the name that server certificates must match. By default they must match the host being
-//     dialed or a host in the URL, so a cluster or a sentinel may announce IP addresses. With tls_verify_node_host,
-//     a cluster's node must match the host being dialed.
-//
-// For other TLS settings, create a go-redis client with a TLSConfig and pass it to [New].
+//   - read_timeout defaults to half of [WithCommandTimeout], but at least 500 ms. To wait longer, raise that option
+//     too.
+//   - dial_timeout defaults to the command timeout. Unless you set it, or a max_active_conns below 10, a TLS handshake
+//     may go on for 15 s, which a large fleet needs after a stall.
+//   - max_active_conns limits all connections to a server except the one for pub/sub, unless you set
+//     pipeline_pool_size.
+//   - read_only, route_by_latency and route_randomly matter only to [Dial].
 //
 // Open returns [ErrInvalid] if the URL or an option is invalid. The error never contains the password.
 func Open(url string, opts ...Option) (*Client, error) {

@@ -172,31 +172,17 @@ func WithPubSubIdleTimeout(d time.Duration) Option {
 	return validOption(func(s *settings) { s.idle = min(d, lease.Max) })
 }
 
-// WithReplicas makes an acquisition or renewal succeed only after n replicas acknowledge it. The client sends
-// WAIT n timeout after each of those scripts. By default it waits for no replicas. (By default Redisson waits
-// up to 1 s for all known replicas, and requires one of them to acknowledge.)
+// WithReplicas makes an acquisition or renewal succeed only after n replicas acknowledge it, with WAIT n timeout. By
+// default the client waits for none, whereas Redisson requires one. If n covers every replica that can be promoted, a
+// lock survives a failover, except during a slot migration (see docs/reliability.md).
 //
-// If n covers every replica that can be promoted, a lock survives a failover, except during a slot migration (see
-// docs/reliability.md). A former primary that is cut off from its replicas can't renew leases either.
+// An acquisition with too few acknowledgments is undone, unless it is an Allow, and even a blocking call returns a
+// [NotReplicatedError] at once. A renewal is retried until the lease expires. The option also covers Extend, Detach,
+// stored results and the records of jobs. A failover can still lose other changes, such as a release, TrySetPermits,
+// CountDown or RaiseToken.
 //
-// If too few replicas acknowledge an acquisition in time, it is undone and the call returns a [NotReplicatedError].
-// Even a blocking call returns at once, so that the caller can decide whether to retry. (The Allow of a quota or a rate
-// limiter is not undone.) A renewal with too few acknowledgments is retried until the lease expires, and then the hold
-// is lost.
-//
-// The option covers the writes that a caller relies on to proceed: acquisitions, renewals, Extend, Detach, stored
-// results and the records of jobs. A failover can still lose other changes, such as a release, TrySetPermits,
-// AddPermits, TrySetCount, CountDown or RaiseToken.
-//
-// n must be at least 1. timeout is rounded up to whole milliseconds and counts toward the [Wait] option. It must be:
-//
-//   - positive,
-//   - at most a third of the lease (see [WithLease]),
-//   - at most the command timeout (see [WithCommandTimeout]), and
-//   - less than the ReadTimeout of the go-redis client.
-//
-// Give timeout a unit: 100 is 100 ns. A timeout below a millisecond causes a warning in the log and from
-// [Client.Diagnose].
+// n must be at least 1. timeout counts toward [Wait]. It must be positive, at most a third of [WithLease], at most
+// [WithCommandTimeout], and less than the ReadTimeout of the go-redis client.
 func WithReplicas(n int, timeout time.Duration) Option {
 	if n < 1 {
 		return invalidOption("WithReplicas(%d, %v): at least one replica is required; omit the option to wait for none", n, timeout)
@@ -244,31 +230,19 @@ func WithStringLocks() Option {
 	return validOption(func(s *settings) { s.svc.StringLocks = true })
 }
 
-// WithTokenTTL makes the keys of unused fenced locks, elections and shards of groups expire. The key that stores a
-// lock's last token, and an election's list of changes, expire after the lock has had no holder for d. By default they
-// never expire. d must be at least 1 s, and values above a century are capped.
+// WithTokenTTL makes the keys of a fenced lock, an election or a group's shard expire after it has had no holder for d.
+// By default they never expire. d must be at least 1 s, and should be longer than the deploy that adds the option. An
+// ACL user needs SET.
 //
-// The option implies [WithClockTokens], so tokens keep growing after their key has expired. The key doesn't expire
-// while the lock is held, detached or reserved. If the token is larger than the server's time in microseconds, as it
-// can be after FencedLock.RaiseToken, the key also lasts until d after the clock has caught up with the token. An
-// existing key without an expiry gets its expiry at the next acquisition. Once the key has expired,
-// FencedLock.CurrentToken returns 0 and [Client.Inspect] shows no token.
+// The option implies [WithClockTokens], so tokens keep growing after their key has expired. That has two more
+// conditions:
 //
-// Tokens keep growing only under these conditions, in addition to the conditions of WithClockTokens:
-//
-//   - The server's clock never goes back by more than d, by a correction or by a failover to another server.
+//   - The server's clock never goes back by more than d, also in a failover.
 //   - Every client that acquires the name has this option or WithClockTokens. Any other client, including Redisson,
-//     starts again from 1 if it finds the key expired. So keep WithClockTokens if you remove this option.
+//     starts again from 1. So upgrade all of them first, and keep WithClockTokens if you remove this option.
 //
-// Upgrade all candidates of an election before one of them sets this option. Only a client with this option extends the
-// key's expiry. If a client without the option resumes a detached hold, or a FencedLock re-enters another kind of lock,
-// the key can expire during the hold. Later tokens are still larger.
-//
-// An ACL user needs the SET command.
-//
-// Choose a d that is longer than the deploy that adds the option. When a client that has only WithClockTokens acquires
-// the lock, it removes the expiry. The next acquisition by a client with this option sets the expiry again. For an old
-// name that is never used again, call FencedLock.DeleteToken.
+// A key gets its expiry at the next acquisition, and a client without the option removes it. For an old name that is
+// never used again, call FencedLock.DeleteToken. Once the key has expired, FencedLock.CurrentToken returns 0.
 func WithTokenTTL(d time.Duration) Option {
 	if d < time.Second {
 		return invalidOption("WithTokenTTL(%v): the TTL must be at least 1s, and more than the server's clock can go back; omit the option to keep tokens forever", d)

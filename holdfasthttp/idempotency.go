@@ -45,51 +45,30 @@ const (
 )
 
 // Idempotency returns middleware that runs the handler once for all requests with the same Idempotency-Key, caller,
-// method and resource. Later requests get the stored status, header and body, with the header field
-// Idempotent-Replayed: true. Responses are stored unencrypted. GET, HEAD, OPTIONS and TRACE requests are served as
-// usual. For gRPC and message queues, use [holdfast.Client.Idempotent].
+// method and path. Later requests get the stored status, header and body, with Idempotent-Replayed: true. Responses are
+// stored unencrypted. GET, HEAD, OPTIONS and TRACE are served as usual. The path is the one that the client sent. If
+// you distinguish hosts other than by the pattern of a [http.ServeMux], include the host in Caller.
 //
-// The resource is the path that the HTTP client sent, even under [http.StripPrefix]. It includes the host only if the
-// pattern of a [http.ServeMux] names a host, because a retry may reach the same service under another host name. If you
-// distinguish hosts in another way, include the host in Caller.
+// The handler runs again if no response is stored: after a panic, a crash, a lost lock or a Retryable status, and after
+// Keep has passed or Redis has lost its data. Where that is unacceptable, also record the key in the handler's
+// transaction.
+//
+// The handler's context is canceled if the lock is lost or the holdfast client shuts down, but not when the HTTP client
+// disconnects. The response is buffered, so the handler can't flush, hijack or send a 1xx status.
+//
+// Following [The Idempotency-Key HTTP Header Field], a request gets:
+//
+//   - 400 if the key is required and missing, or isn't one value of 1 to 255 printable ASCII characters.
+//   - 409 while the first request is running.
+//   - 410 if the first response exceeded MaxResponseBytes, and so wasn't stored.
+//   - 413 if the body exceeds MaxRequestBytes.
+//   - 422 if the first request had another query or body. The bytes are compared, so a client must not re-encode its
+//     JSON.
+//   - 500 for a retry if outer middleware may have consumed the body: it is shorter than its Content-Length, or empty
+//     and of unknown length. Restore the body there. A partly read chunked body isn't detected.
+//   - 503 while Redis fails, or if the handler returns no response after its context has ended.
 //
 // Idempotency returns ErrInvalid if client is nil or the configuration is invalid.
-//
-// # Refusals
-//
-// The middleware follows the draft [The Idempotency-Key HTTP Header Field]. It refuses a request with:
-//
-//   - 400 if the key is required and missing, or is not one value of 1 to 255 printable ASCII characters.
-//     The key may be quoted, as the draft says, or bare. Parameters after a quoted key are ignored.
-//   - 409 while the first request is running. Meanwhile the same key also gets 409 on another route whose path is equal
-//     after StripPrefix. A later retry runs that route's handler.
-//   - 410 if the first response exceeded MaxResponseBytes. It was streamed to the first caller, and not stored.
-//   - 413 if the body exceeds MaxRequestBytes.
-//   - 422 if the first request has another query or body, even while it is running. The bytes are compared, so a client
-//     must not re-encode its JSON for a retry.
-//   - 500 if outer middleware has consumed the body, unless it has restored the body or parsed it as a form without
-//     files. A body that is shorter than its Content-Length, or is empty and of unknown length, may have been consumed.
-//     Such a request runs the first time, and its retries get 500. Idempotency can't detect that outer middleware has
-//     read only a part of a chunked body.
-//   - 503 while Redis fails. If Redis is down, the response comes after the command timeout. The handler is not called.
-//
-// # The handler
-//
-// The handler's context keeps the values and the deadline of the request. It is canceled if the lock is lost or the
-// holdfast client shuts down. It is not canceled when the HTTP client disconnects, because that client is about to
-// retry. The response is buffered, and stored before it is sent, so the handler can't stream: it can't flush, hijack or
-// send a 1xx status. Header fields that outer middleware has set are not stored.
-//
-// If the handler returns without a response after its context has ended, the request gets 503. An outage of Redis that
-// lasts more than half the lease can cause that, because the lock may be lost.
-//
-// If Redis fails after the handler has run, the request still gets the handler's response. The holdfast client keeps
-// trying to store the response in the background, for at most a lease.
-//
-// The handler runs again only if no response is stored. That is the case after a panic, a crash or a lost lock, after a
-// Retryable status, and if the handler returned without a response after its context had ended. It is also the case
-// after Keep has passed or Redis has lost its data. Where that is unacceptable, also record the key in the transaction
-// that the handler commits.
 //
 // [The Idempotency-Key HTTP Header Field]: https://datatracker.ietf.org/doc/draft-ietf-httpapi-idempotency-key-header/
 func Idempotency(client *holdfast.Client, cfg IdempotencyConfig) (Middleware, error) {

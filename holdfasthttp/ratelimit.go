@@ -68,60 +68,27 @@ const (
 var policyName = regexp.MustCompile(`^[\w.-]{1,64}$`)
 
 // RateLimit returns middleware that limits the rate of requests per key, with at most one Redis command per request. A
-// request beyond the limit gets 429 and Retry-After. Every response has these header fields, unless Redis has failed:
+// request beyond the limit gets 429 and Retry-After.
 //
-//	RateLimit-Policy: "default";q=100;w=60
-//	RateLimit: "default";a=42;w=17
+// Set Limit and Per if all keys have the same rate. They are an exact sliding window, which takes about 100 bytes per
+// request in the window. Changing them starts a new count. Set Limits for limits per plan, bursts, days or months. Each
+// key then has a quota; see [RateLimitConfig.QuotaName]. While a key is over its limit, Redis is asked only every 100
+// ms, and observers don't see the requests in between.
 //
-// They say that the quota is 100 requests in 60 seconds, and that 42 are available for the next 17 seconds. A retry
-// after the seconds in Retry-After passes, unless other requests with the same key use up the limit first.
+// If Redis returns an error, answers none of a key's requests for [RateLimitConfig.Timeout], or stays overloaded,
+// requests pass without a limit, or get 503 with FailClosed. A key that was already over its limit is still refused
+// until its Retry-After.
 //
-// RateLimit returns ErrInvalid if client is nil or the configuration is invalid.
-//
-// # Limit or Limits
-//
-// Set Limit and Per if all keys have the same rate. They are an exact sliding window, as in package rlimiter, for which
-// Redis stores about 100 bytes per request in the window. Concurrent requests of a key share a command. Changing Limit
-// or Per starts a new count.
-//
-// Set Limits for limits per plan, for bursts, or for limits per day or month. Each key then has a quota, as in package
-// rquota, and requests don't share commands. In each process, the middleware has at most 100 of a key's requests in
-// flight to Redis, and queues the rest. If Redis refuses a request, the requests queued behind it get 429 too. To read
-// a key's usage, see [RateLimitConfig.QuotaName].
-//
-// In both cases, the middleware checks Redis only every 100 ms while a key is over its limit. The requests in between
-// are refused from memory, and observers don't see them. The state of an idle key expires.
-//
-// # When Redis fails
-//
-// Redis counts as failed if it returns an error, or answers none of a key's requests for [RateLimitConfig.Timeout]. A
-// lasting overload of Redis counts too. Requests then pass without a limit, or get 503 with FailClosed. There is one
-// exception: a key that was already over its limit and keeps sending requests is refused until its Retry-After has
-// passed.
-//
-// A flood of requests with one key doesn't cause the timeout, because each reply restarts the timeout for all requests
-// of that key.
-//
-// # Header fields
-//
-// The fields follow draft 12 of [RateLimit header fields for HTTP]. Earlier drafts call the parameters of the RateLimit
-// field r and t.
-//
-// The fields use whole seconds, so other periods are scaled: 10 requests per 1.5 s are announced as q=20;w=3. If the
-// period is shorter than a second, the available requests are scaled too. A limit of 10 requests per 100 ms is
-// announced as q=100;w=1, and 9 available requests as a=90. The limit still applies to each period, so clients must
-// space their requests to get the full rate.
-//
-// With Limits, the fields list all limits of the key. This key may send 10 requests per second with a burst of 50, and
-// 100,000 requests per day:
+// Unless Redis has failed, each response lists the key's limits as in draft 12 of [RateLimit header fields for HTTP]:
 //
 //	RateLimit-Policy: "second";q=10;w=1, "day";q=100000;w=86400
 //	RateLimit: "second";a=49;w=1, "day";a=99999;w=30512
 //
-// For a Rate, w in the RateLimit field is the time until the token bucket is full, or until its next token if the
-// bucket is empty. With a burst, the available requests may exceed q. If the burst is less than the rate per second,
-// the field announces how many evenly spaced requests can pass in the next second. For a Day or a Month, w in the
-// policy is the length of the current day or month.
+// The policy allows q requests in w seconds, and a are available for the next w seconds. With a burst, a may exceed q.
+// Other periods are scaled to whole seconds, so 10 requests per 100 ms are q=100;w=1, and clients must space their
+// requests to get that rate.
+//
+// RateLimit returns ErrInvalid if client is nil or the configuration is invalid.
 //
 // [RateLimit header fields for HTTP]: https://datatracker.ietf.org/doc/draft-ietf-httpapi-ratelimit-headers/
 func RateLimit(client *holdfast.Client, cfg RateLimitConfig) (Middleware, error) {

@@ -36,8 +36,7 @@
 // # Spans
 //
 // Each call that acquires a lock or permits creates a span "holdfast wait". If the call had to wait for a lock, the
-// attribute holdfast.blocker is the ID of the holder. It is missing for permits, and for a read-write lock that another
-// client holds.
+// attribute holdfast.blocker is the ID of the holder. It is missing for permits.
 //
 // Each hold creates a span "holdfast hold". The hold's context carries that span, so the spans of the work under the
 // lock are its children. Renewals create no spans.

@@ -33,25 +33,17 @@ const policy = "default-src 'none'; style-src 'self'; script-src 'self'; connect
 	"form-action 'self'; base-uri 'none'; frame-ancestors 'self'"
 
 // Handler returns a handler that serves a page about the locks and other primitives under the client's prefix or name
-// mapper. The page shows deadlocks, stuck locks and failing or overdue jobs first. Then come the primitives that most
-// calls are waiting for, and a table of all names, each of which links to its own page. The page updates itself, and
-// never changes anything in Redis.
+// mapper. Deadlocks, stuck locks and failing or overdue jobs come first. The page updates itself, and never changes
+// anything in Redis. If Redis is unavailable, it says so with status 503.
 //
-// The handler has no login. Mount it behind your own authentication, at any path: its links change only the query. It
-// shows lock names, labels, file names, the server's address without credentials, and the prefixes of other clients, so
-// don't show it to one tenant of a shared Redis.
+// The handler has no login. Mount it behind your own authentication, at any path. It shows lock names, labels, file
+// names, the server's address and the prefixes of other clients, so don't show it to one tenant of a shared Redis.
 //
-// In the table of names, "Queued clients" counts clients, and "Waiting" counts the calls that are known to wait. A
-// plain word in the filter matches any part of a name, and a filter with *, ? or [ is a Redis glob pattern. The filter
-// applies to jobs too.
+// A plain word in the page's filter matches any part of a name, and a filter with *, ? or [ is a Redis glob pattern.
 //
-// While a browser shows the page, the handler reads the reports every two seconds and scans for locks. A scan stops
-// after 3 s or 20,000 names. A second scan with the same limits then looks only for jobs, at 5,000 keys per round trip.
-// The page says if either scan stops early. All browsers share the result of a scan, which is reused for nine times as
-// long as the scan took. The handler also inspects up to 20 names for which the reports or the last scan suggest a
+// While a browser shows the page, the handler scans for locks for at most a tenth of the time. A scan stops after 3 s
+// or 20,000 names, and the page then says so. It still finds jobs, and up to 20 names for which the reports suggest a
 // problem.
-//
-// If Redis is unavailable, the page says so with status 503, and keeps retrying.
 func Handler(client *holdfast.Client) http.Handler {
 	return &handler{client: client, location: sync.OnceValue(client.Location), maxScanTime: maxScanTime, maxNames: maxNames}
 }

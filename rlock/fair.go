@@ -10,36 +10,18 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// FairLock is a reentrant lock that serves the waiters of all clients in FIFO order. It is
-// compatible with Redisson's RFairLock and uses the same keys. The order is the one in which
-// requests reach Redis; the clients' clocks play no part.
+// FairLock is a reentrant lock that serves the waiters of all clients in the order in which they reach Redis. It is
+// compatible with Redisson's RFairLock. Use a [Lock] for more than about a hundred waiters, because each waiter that
+// leaves costs Redis time for all behind it.
 //
-// Each call of Lock, or of TryLock with Wait, has its own ticket in a queue in Redis. The ticket is
-// removed if the call times out or is canceled. TryLock without Wait neither joins nor overtakes the
-// queue: it returns ErrNotAcquired if anyone is waiting.
+// TryLock without Wait neither joins nor overtakes the queue: it returns ErrNotAcquired if anyone is waiting. A waiter
+// gives up its position only shortly before the deadline of its context, in the last quarter of its time.
 //
-// No waiter overtakes another, with one exception. A waiter gives up its position shortly before the
-// deadline of its context, because it would get the lock too late to do its work. That happens when its
-// remaining time is a few round trips plus twice the recent hold time, but not before the last quarter of
-// the time that it started with. If the client knows no recent hold time, it happens at the start of that
-// quarter. Until its deadline, the waiter still gets the lock if nobody else wants it.
+// Waiters that die or are disconnected are skipped within 15 s, or holdfast.WithFairTimeout if that is shorter. A
+// disconnected waiter then rejoins at the end. A dead Redisson waiter is skipped when its ticket expires.
 //
-// A waiter keeps its ticket for as long as it can reach Redis. If its process dies, the ticket is
-// skipped within 15 s, or within the time set by holdfast.WithFairTimeout if that is shorter. The
-// limit is the same however many waiters die together. A waiter that is disconnected for that long
-// is skipped too, and rejoins at the end of the queue. A dead Redisson waiter is skipped when its
-// ticket expires.
-//
-// A Lock and a FairLock with the same name exclude each other, but the Lock ignores the queue. The
-// waiters of each kind of lock notice a release by the other kind only by polling (see
-// holdfast.WithPollFallback).
-//
-// A [MultiLock] has a ticket in only one queue at a time, and waits only briefly while it holds other members. So it can
-// starve if several of its members have long queues.
-//
-// Use a [Lock] for queues of more than about a hundred waiters. As in Redisson, each waiter that leaves a FairLock
-// moves the expiry of all tickets behind it. According to SLOWLOG, that blocks Redis for under 2 ms with 400 waiters,
-// and for 4 to 9 ms with 2,000.
+// A Lock with the same name excludes a FairLock, but ignores its queue, and each notices the other's release only by
+// polling. A [MultiLock] can starve if several of its members have long queues.
 type FairLock struct{ single }
 
 // NewFairLock creates a FairLock.

@@ -13,46 +13,24 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// MultiLock acquires several locks together: either all of them or none. It corresponds to Redisson's
-// RedissonMultiLock. The members can be of any kind, including your own implementations of [Locker],
-// and can belong to different clients and servers. A lock that is passed twice is acquired once.
-// There can be at most 10,000 different members.
+// MultiLock acquires several locks together: either all of them or none, like Redisson's RedissonMultiLock. The members
+// can be of any kind, including your own [Locker], and of different clients and servers. A lock that is passed twice is
+// acquired once. The limit is 10,000 members.
 //
-// A MultiLock has no keys of its own in Redis. It contends with anyone who locks one of its members.
+// The hold's context re-enters all members, and is canceled as soon as any of them is lost or released. A fixed lease
+// starts when the last member is acquired. The fencing token is 0, so get the token of each FencedLock member from
+// holdfast.HoldOf. [Hold.Unlock] releases the members that are left, without calling their Locker.Unlock methods.
 //
-// # Acquiring
+// A call acquires the first member by name alone, and then tries up to 64 others at once, so Do usually takes three
+// round trips. Custom Lockers, and members that share a key, take one each.
 //
-// A call acquires the first member by name alone, and then tries up to 64 others at once, so Do usually takes three round
-// trips. If one is busy, the call releases those after it and goes on in order. Custom Lockers, and members that share a key,
-// are acquired one at a time. The hold's context re-enters all members.
+// While a member stays busy, the call waits for it and holds nothing. After two such rounds it may also wait while it
+// holds earlier members, but at most a second per round, and at most a third of a fixed Lease. So multi locks can't
+// deadlock, neither with each other nor with code that nests the same locks.
 //
-// While a member stays busy, the call waits for it and holds nothing. After two such rounds it may also wait for members
-// while it holds earlier ones: for as long as it has waited so far, but at most a second per round, and at most a third of a
-// fixed Lease. So multi locks can't deadlock, neither with each other nor with code that nests the same locks.
-//
-// A call can still be overtaken repeatedly if its turns at the members after the first take over a second in all, as with
-// four members that each have a queue of 400 ms, or if other code nests the members in another order. If such a call must
-// be served, nest the locks, in the same order everywhere.
-//
-// Calls with the same members queue for the first member, and are served in turn with that member's
-// other waiters. A waiter whose deadline is near is passed over. For a MultiLock, the deadline counts as
-// earlier by the round trips that the other members take.
-//
-// # Holding
-//
-// The lease starts when the last member is acquired. A hold with a fixed lease expires as soon as the
-// lease of any member does. The hold's context is canceled as soon as any member is lost or released.
-//
-// The fencing token is 0. For fencing, use FencedLock members, and get the hold of each from holdfast.HoldOf.
-//
-// # Releasing
-//
-// [Hold.Unlock] releases all members. It releases their holds directly and doesn't call their
-// Locker.Unlock methods, so a wrapper that overrides Unlock doesn't see the release.
-//
-// If a member is released through its own Locker, the hold's context is canceled with ErrReleased.
-// The other members stay held and renewed. Hold.Unlock then releases them, and returns ErrNotHeld for
-// the missing member. It doesn't release that member if it has since been acquired separately.
+// A call can still be overtaken repeatedly if its turns at the members after the first take over a second in all, as
+// with four members that each have a queue of 400 ms, or if other code nests the members in another order. If such a
+// call must be served, nest the locks, in the same order everywhere.
 type MultiLock struct {
 	composite // members are in the order of acquisition
 }

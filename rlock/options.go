@@ -44,30 +44,16 @@ func Wait(d time.Duration) Option { return hold.Wait(d) }
 // ErrInvalid.
 func Lease(d time.Duration) Option { return hold.Lease(d) }
 
-// AtLeast sets a minimum hold time: the lock stays reserved for at least d after it is granted, even
-// if it is released earlier. The server's clock measures d. Use AtLeast for a scheduled job that must
-// run only once, although the machines that start it have clock skew.
+// AtLeast sets a minimum hold time: the lock stays reserved for at least d after it is granted, by the server's clock,
+// even if it is released earlier. Nobody can acquire it meanwhile, not even its previous owner. Unlock doesn't wait for
+// that time, and ForceUnlock ends it. Zero means no minimum, and any other d below a millisecond is ErrInvalid.
 //
-// While the lock is reserved nobody can acquire it, not even its previous owner. Unlock doesn't wait
-// for the reservation to end, and leaves no goroutine running. If the process dies, the lock stays
-// reserved for d or for its lease, whichever is longer. ForceUnlock ends a reservation.
+// Use it for a scheduled job, which a late process would otherwise run again. Set d above the clock skew, plus any
+// delay in starting the job, plus the command timeout (3 s by default). Keep d below the interval between runs, or the
+// next run is skipped. With a shorter d, an attempt that is delayed beyond d can keep the lock taken for a lease.
 //
-// A d of zero means no minimum hold time. For any other d below a millisecond, the call returns
-// ErrInvalid.
-//
-// Without AtLeast, a short job can release its lock before a late process tries it. The job then runs twice. For a
-// scheduled job, set d above the clock skew, plus any delay in starting the job, plus the command timeout (3 s by
-// default), for which an attempt without a reply is retried. Keep d below the interval between runs, or the next run is
-// skipped. A hold that lasts longer than d keeps the lock until it is released.
-//
-// If d is below the command timeout, a call that doesn't wait retries early, so that one lost reply
-// does no harm. The retry comes after 50 ms if Redis has been replying quickly. On a slow link, it may
-// delay a client's first call by 500 ms. Early retries need a second connection, and are not available
-// with WithReplicas. If the first attempt was only delayed, and arrives after d has passed, the lock
-// stays taken for up to one lease.
-//
-// For a MultiLock or QuorumLock, d applies to each member and starts when the whole lock is acquired.
-// A read-write lock stays reserved in the mode in which the client last held it.
+// For a MultiLock or QuorumLock, d starts when the whole lock is acquired. A read-write lock stays reserved in the mode
+// in which the client last held it.
 func AtLeast(d time.Duration) Option { return hold.AtLeast(d) }
 
 // AtMost sets a maximum hold time, so that a holder that hangs can't keep the lock forever. Unlike with [Lease], the

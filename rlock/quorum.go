@@ -17,112 +17,29 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// QuorumLock is a lock on several independent servers. A caller holds it by holding a majority of its
-// members, so it keeps working while a minority of the servers is down. It implements the Redlock
-// algorithm (https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/) and corresponds
-// to Redisson's RedissonRedLock.
+// QuorumLock is a lock on several independent servers. A caller holds it by holding a majority of its members, so it
+// works while a minority of the servers is down. It implements the Redlock algorithm, like Redisson's RedissonRedLock.
+// Create it with [Quorum] from three or five locks with the same name, each from the client of another server.
 //
-// Create it with [Quorum] from one lock on each server, usually three or five with the same name. Each
-// server needs its own client. Because there are several clients, Hold.Detach returns ErrInvalid. The
-// fencing token is 0.
+// It doesn't stop a paused holder from writing late: for that, use a [FencedLock] on one server. Its fencing token is
+// 0, and Hold.Detach returns ErrInvalid.
 //
-//	var members []rlock.Locker
-//	for _, url := range []string{"redis://a:6379", "redis://b:6379", "redis://c:6379"} {
-//		client, err := holdfast.Open(url, holdfast.WithoutReleaseErrors())
-//		if err != nil {
-//			return err
-//		}
-//		defer client.Shutdown(context.Background())
-//		members = append(members, client.Lock("order:42"))
-//	}
-//	return rlock.Quorum(members...).Do(ctx, ship)
+// It requires that:
 //
-// Use a quorum if work must go on while a server is down, or if a failover must not lose a lock. A primary with a
-// replica and failover also keeps working, but can lose a lock. holdfast.WithReplicas prevents that loss, but
-// acquisitions then fail while a required replica is down. Against a paused holder that writes late, only a
-// [FencedLock] helps. If work that is done twice only wastes time, a plain [Lock] is enough.
+//   - The servers share no replication, machine or disk. Quorum can't detect two addresses for one server.
+//   - A server that has lost data, as in a restart with appendfsync everysec, stays offline for a whole lease.
+//   - No server's clock jumps.
 //
-// # Requirements
+// Each member has a tenth of the lease to reply, but 50 to 500 ms. Waiting callers are served in order, unless a member
+// is a read lock, a MultiLock, a QuorumLock or your own Locker. The hold is lost as soon as fewer than a majority of
+// the members are held. [Hold.Unlock] doesn't call the members' Locker.Unlock methods.
 //
-//   - The servers must be independent: no replication between them, and no shared machine or disk. Quorum can't detect
-//     two addresses for one server.
-//   - A server must stay offline for a whole lease if it has lost data, as it can in a restart without persistence or
-//     with appendfsync everysec. Otherwise it can be part of two majorities at once.
-//   - A server's clock must not jump, because each server measures the lease itself.
-//   - Few callers should use TryLock without [Wait] on the same name. Such calls don't queue, cost one command per
-//     server, and can split the vote.
+// Calls without [Wait] don't queue, and can split the vote. They retry that for up to the command timeout. With many of
+// them, a server down and round trips above 100 ms, all can get ErrNotAcquired. Wait avoids that, but for a job with
+// [AtLeast] keep it well below that time, or a waiter runs the job again.
 //
-// # Acquiring
-//
-// An attempt sends a request to all members concurrently. Each has a tenth of the lease to reply, but
-// at least 50 ms and at most 500 ms. The attempt succeeds if a majority grants the lock before the
-// lease has expired. To allow for clock drift, the lease is shortened by a safety margin: 1% of the
-// lease or 10 ms, whichever is more, but no more than a quarter of the lease.
-//
-// A failed attempt releases all members. A call that may wait then blocks on one member, called the gate,
-// like any other waiter for that member. The gate's queue serves the waiting processes in order. Once the
-// call has acquired the gate, it tries the other members. If the gate's server doesn't reply, or if the
-// gate stays held by a holder without a majority, the call repeats the attempt on all members. So waiters leave
-// a server that has stopped replying, usually within a second.
-//
-// Callers of one process that wait for the same members form a queue, whether or not they share a
-// QuorumLock. Only one caller at a time sends commands to Redis. The callers are served in order of
-// arrival, except that a caller whose context is about to end is passed over while others wait. A call
-// doesn't queue if it doesn't wait, if it already holds a member, or if a member is a read lock.
-//
-// If a member is a MultiLock, a QuorumLock or your own Locker, there is neither a queue nor a gate. Each
-// caller then retries after a random backoff of up to 200 ms, or four round trips if that is longer.
-//
-// In a split vote, several callers each get a minority. They release their members without waiting for a
-// server that is down, and retry. Even a call that doesn't wait retries a split vote, after a random
-// backoff. It does so for at most the command timeout, or half of its AtLeast time if that is shorter. It
-// stops as soon as it sees that one owner has a majority, or that a member is reserved by AtLeast. On a
-// slow network with a server down, the retries can end without a winner, and every caller gets
-// ErrNotAcquired, although nobody ran the work. That takes many contenders, and round trips above about 100 ms.
-//
-// Wait keeps the callers retrying for longer. For a job with AtLeast, use Wait only if the job is idempotent or the
-// wait is well below AtLeast. Otherwise a caller that still waits when the minimum hold time ends runs the job again.
-//
-// Members that reply after the majority are acquired in the background, within their command timeout.
-// A late member joins the hold only if the majority has been held without interruption; otherwise it
-// is released. A member that joins gets the hold's expiry and minimum hold time, and the hold's context
-// re-enters it.
-//
-// # Holding and releasing
-//
-// Each member is renewed separately. As soon as fewer than a majority of all members are held, the
-// hold is lost and its context is canceled. A hold doesn't retry a member that was busy, failed, or
-// was lost.
-//
-// [Hold.Unlock] releases the members' holds directly and doesn't call their Locker.Unlock methods, so a
-// wrapper that overrides Unlock doesn't see the release. A member that is released through its own
-// Locker leaves the hold. If it is then acquired separately, Hold.Unlock doesn't release it.
-//
-// # While a server is down
-//
-// The client of that server logs "hold lost" at level Error when its lease expires, although the quorum's hold
-// survives. Allow for this in alerts, for example by giving each client's logger an attribute that names its server.
-//
-// Shutdown of that client takes seconds, because it waits for replies. Give it a context with a deadline, and shut the
-// clients down concurrently.
-//
-// # Throughput
-//
-// At best, a quorum is acquired once per hold time plus two round trips. Under overload it reaches 90 to 99 % of that
-// rate with one process, and 65 to 97 % with four. "make load RUN=quorum/overload" measures this in fake time, with
-// round trips of 0.1 to 20 ms.
-//
-// # Safety
-//
-// The safety of Redlock is disputed. Martin Kleppmann (“How to do distributed locking”,
-// https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-locking.html) shows that it assumes
-// bounded network delays, bounded process pauses, and clocks that don't jump. He also notes that it
-// yields no fencing token. Salvatore Sanfilippo (“Is Redlock safe?”, http://antirez.com/news/101)
-// replies that the pauses that break Redlock break every lock with a lease.
-//
-// Both agree on the remedy where a mistake would corrupt data: the resource must reject late writes.
-// For that, use the token of a [FencedLock] on one server. A quorum protects against the loss of
-// servers, not against a holder that keeps working after its lease has expired.
+// While a server is down, its client logs "hold lost" although the quorum's hold survives, so name the server in each
+// client's logger. Shutdown of that client takes seconds, so shut the clients down concurrently, with a deadline.
 type QuorumLock struct {
 	composite
 	lease   time.Duration // of a renewed hold: the shortest lease among the members' clients

@@ -47,7 +47,7 @@ type correction struct {
 // call with the same costs does nothing. After ErrUncertain, a second call may charge the difference twice.
 //
 // Settle soon after the call. While other calls use the bucket of a [Rate], a refund shrinks by up to the number of
-// tokens added since the call. For example, at 100 tokens per second, a refund of 500 can shrink to 200 after 3 s. A
+// tokens added since the call. A
 // [Window], [Day] or [Month] grants a refund only during the period that was charged. An extra charge may take the
 // usage above the limit, which delays later calls.
 //

@@ -9,51 +9,32 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// WithDefault returns a semaphore of the same name that initializes itself with n permits, so
-// that it needs no TrySetPermits and recovers when Redis loses its data. It sends no command and
-// leaves s unchanged. If n is below 1 or above 2^53 - 1, every call on the result returns ErrInvalid.
+// WithDefault returns a semaphore of the same name that sets itself to n permits whenever its key is missing, even
+// after Delete or Expire. So it needs no TrySetPermits, and recovers when Redis loses its data, though not from an old
+// snapshot. It sends no command and leaves s unchanged. If n is below 1 or above 2^53 - 1, every call on the result
+// returns ErrInvalid.
 //
-// An acquire, Release, Drain or AddPermits that finds the key missing sets it to n first, even after Delete
-// or Expire. Until then Available returns n and Exists returns false. An existing key keeps its value, and
-// ReleaseIfExists never creates the key. An acquire that finds more than n permits free logs a warning, at
-// most once per minute. A stored number below n causes no warning, because it looks the same as permits in
-// use.
+// n is also a ceiling: a released permit that would make more than n free is discarded. After a data loss, more than n
+// can be in use until that has discarded the excess.
 //
-// n is also a ceiling for releases through the returned semaphore: a permit that would raise the number of
-// free permits above n is discarded without an error. Redis does not know of permits acquired before a data
-// loss, so more than n can be in use until the ceiling has discarded the excess. That happens when the
-// semaphore is idle enough for n permits to be free.
-//
-// Use the same n in every process. Do not combine WithDefault with AddPermits: releases discard the permits
-// that were added above n, and a data loss forgets the change. A larger n takes effect only after Delete,
-// and a smaller n takes effect gradually, as the ceiling discards permits.
-//
-// The default repairs a missing key, not a stale one: a semaphore that is restored from an old
-// snapshot can have too few permits. Redisson has no equivalent.
+// Use the same n in every process, and don't use AddPermits. A larger n takes effect only after Delete, and a smaller n
+// gradually. An acquire that finds more than n permits free logs a warning.
 func (s *Semaphore) WithDefault(n int64) *Semaphore {
 	bounded := NewSemaphore(s.obj.Svc, s.Name())
 	bounded.setDefault(n)
 	return bounded
 }
 
-// WithDefault returns a semaphore of the same name that initializes itself with n permits, so
-// that it needs no TrySetPermits and recovers when Redis loses its data. It sends no command and
-// leaves e unchanged. If n is below 1 or above 2^53 - 1, every call on the result returns ErrInvalid.
+// WithDefault returns a semaphore of the same name that sets itself to n permits, less those in use, whenever its key
+// is missing. Prefer [Expirable.WithLimit] unless Java clients share the name, because this key never expires.
+// WithDefault sends no command and leaves e unchanged. If n is below 1 or above 2^53 - 1, every call on the result
+// returns ErrInvalid.
 //
-// An acquire, release, Extend or AddPermits that finds the key missing first sets it to n minus the number
-// of unexpired permits in use, even after Delete or Expire. Until then Available and Permits report as if
-// that had happened, and Exists returns false. An existing key keeps its value: an acquire that finds a
-// total other than n logs a warning, at most once per minute.
+// n is also a ceiling: permits above n are discarded when they are released or expire. After a data loss, more than n
+// can be in use until the lost permits end.
 //
-// n is also a ceiling for the returned semaphore and the permits acquired through it: while free and
-// acquired permits add up to more than n, a permit that is released or expires is discarded. A permit that
-// Redis has lost ends at its next renewal, or with its fixed lease. Until then more than n can be in use.
-//
-// Use the same n in every process. To change it, also call SetPermits with the new n. Do not store a
-// number other than n: permits above n are discarded, and a data loss forgets the change. Redisson has no
-// equivalent.
-//
-// The key never expires. Prefer [Expirable.WithLimit] unless Java clients share the name.
+// Use the same n in every process. To change it, also call SetPermits with the new n. An acquire that finds another
+// total logs a warning.
 func (e *Expirable) WithDefault(n int64) *Expirable {
 	bounded := NewExpirable(e.obj.Svc, e.Name())
 	bounded.setDefault(n)

@@ -1,81 +1,68 @@
 // Package schedule runs a scheduled job in only one of the processes that have it in their schedule.
 //
-// Use [Run] if you can. It takes a function and a cron expression, and makes up for runs that fail, are interrupted or
-// are missed. If you keep another scheduler, lock its jobs: use [NewLocker] for gocron, [JobWrapper] for robfig/cron,
-// and [Once] for any other scheduler, for a job that Java still runs, or for a job that must stop if its lock is lost.
-// docs/guide/jobs.md compares all the ways to run a job.
+// Use [Run] if you can: it makes up for runs that fail, are interrupted or are missed. If you keep another scheduler,
+// lock its jobs with [NewLocker] for gocron, [JobWrapper] for robfig/cron, or [Once]. docs/guide/jobs.md compares all
+// the ways to run a job.
 //
-// The rest of this comment is about the alternatives to Run. They only keep a job from running twice.
+// # Expressions
 //
-// # Locks or an election
+// An expression of [Run] has five fields: minute, hour, day, month and weekday. With six fields, the first is the
+// seconds. A seventh is the year, and must be *. Quotes and a trailing "# comment" are ignored.
 //
-// With locks, the processes share the work: any of them may get each run. If a process dies, only the job that it was
-// running is blocked. With holdfast.Client.Election, one process runs every job. If that process dies, nothing runs
-// until its lease expires (30 s by default, see holdfast.WithLease). Choose an election for a scheduler that must run
-// in one process, such as asynq's.
+//	field     example           meaning
+//	any       * or ?            every value
+//	any       1,15 or 9-17      a list or a range; 23-1 and SAT-SUN wrap around
+//	any       */5 or 10-40/15   steps; they restart with their field, so */45 means minutes 0 and 45
+//	day       L or L-2          the last day of the month, or two days before it
+//	day       1W or LW          the day from Monday to Friday that is nearest to the 1st, or the month's last
+//	month     1-12 or JAN-DEC   names ignore case
+//	weekday   0-7 or SUN-SAT    0 and 7 are Sunday; a step without an end, such as 1/2, stops at Saturday
+//	weekday   MON#1 or FRIL     the first Monday or the last Friday of the month
 //
-// To run gocron only in the leader, start and stop it in the function passed to Election.Run, as in the election
-// example. Set gocron.WithStopTimeout (10 s by default) above your longest job: gocron waits only that long for running
-// jobs, and then the next leader can start.
+// If both the day and the weekday are restricted, the job is due when either matches. A descriptor can replace the
+// fields: @hourly, @daily or @midnight, @weekly, @monthly, @yearly or @annually. "@every 90s" is due at the multiples
+// of 90 s since 1970; the interval is at least 1 s, and its largest unit is h.
 //
-// An election also implements gocron.Elector. Call Election.Run to make the process a candidate, with a function that
-// blocks until its context is canceled. If the function returns earlier, the term ends and no job runs. With an
-// Elector, a job may still be running when the next leader starts its own run.
-//
-// # Clock skew
-//
-// Each process schedules by its own clock. After a short job, a process whose clock is behind would
-// find the lock free and run the job again. So the lock stays reserved for a minimum time from the start
-// of the job. Set that time with [AtLeast] if your clock skew exceeds 6 s, or if a job runs more often than
-// every 10 s.
-//
-// gocron's DurationJob and robfig's @every count from the start of each process, so the processes run the job at
-// different times. Use a cron expression, or give all processes the same start time with gocron.WithStartAt.
+// Write weekdays as names, because 6 is Saturday here and Friday in Quartz. If Spring, Quartz, AWS or cron would read
+// an expression differently, or it is a likely mistake, Run logs a warning with the next due times, or refuses it.
+// Either text suggests what to write.
 //
 // # Time zones
 //
-// gocron and robfig/cron use the machine's zone by default. Machines in different zones then each run the job. When the
-// clocks change, a job at a skipped local time doesn't run, and a job at a repeated local time runs twice. Start the
-// expression with CRON_TZ=UTC.
+// The default of Run is UTC, whatever the machine's zone. The prefix CRON_TZ= or TZ= sets another, as in
+// "CRON_TZ=Europe/Berlin 0 3 * * *". GMT+8 is east of UTC, as in Java, but Etc/GMT+8 is west.
 //
-// # Queued jobs
+// If daylight saving time skips the time of a job, the job is due right after the change, and if it repeats the time,
+// only once. A job that is due in every hour follows the clock instead, and one that is due more than twice in the
+// repeated hour runs again.
 //
-// A job takes its lock when it starts, and the scheduler doesn't say when it was due. So a job that waits in a queue
-// for longer than [AtLeast] runs a second time, although another process has already run it. These options queue jobs:
+// Without zone files, the program uses the rules that were embedded when it was built. Install a current tzdata in the
+// image, or rebuild with a current Go.
 //
-//   - gocron.LimitModeWait, with gocron.WithLimitConcurrentJobs or gocron.WithSingletonMode
-//   - robfig's cron.DelayIfStillRunning
+// # With another scheduler
 //
-// Use gocron.LimitModeReschedule or cron.SkipIfStillRunning instead. If you need the queue, set AtLeast above the
-// longest wait plus the clock skew, or run the scheduler only in the leader of an election.
+// A lock only keeps a job from running twice, and these cases need care:
 //
-// # When Redis is down
+//   - Clock skew. The lock stays reserved for a minimum time from the start of the job. Set [AtLeast] if your skew
+//     exceeds 6 s, or if a job runs more often than every 10 s.
+//   - gocron's DurationJob and robfig's @every count from the start of each process. Use a cron expression, or
+//     gocron.WithStartAt.
+//   - Both libraries use the machine's zone, and skip or repeat a job when the clocks change. Start the expression with
+//     CRON_TZ=UTC.
+//   - A job that is queued for longer than AtLeast runs again. Use gocron.LimitModeReschedule or
+//     cron.SkipIfStillRunning, not LimitModeWait or DelayIfStillRunning.
+//   - While Redis is down, each process skips the job and logs an error. With [RunAnyway], every process runs it.
 //
-// Without Redis, a process can't tell whether another process is running the job. By default it skips the
-// job and logs an error. With [RunAnyway], every process runs the job. An outage is never mistaken for a
-// job that is running elsewhere, which is skipped silently.
+// These also apply to "holdfast run":
 //
-// go-redis also logs each failed connection to stderr. To redirect that, call
-// redis.SetLogger(holdfast.RedisLogger(log)).
+//   - A job that fails, or whose process dies or is disconnected, isn't retried before its next scheduled run.
+//   - If the lock is lost, another process may run the job again. [Once] and "holdfast run" stop the job. [NewLocker]
+//     and [JobWrapper] only log the loss.
+//   - To rerun a job while its lock is busy, make sure that the process which "holdfast inspect NAME" shows has stopped
+//     the job. Then run "holdfast unlock --force NAME". With NewLocker, the name starts with "gocron:".
 //
-// # Other failures
-//
-// This section and the next also apply to the command "holdfast run".
-//
-//   - If the job fails or its process dies, the job is not retried before its next scheduled run. After a death, the
-//     lock stays busy for the minimum hold time or the lease, whichever ends later.
-//   - If a process loses its connection just as it is granted the lock, the job may not run at all. That process
-//     reports an error, and the other processes find the lock busy.
-//   - If the lock is lost during the job, another process may run the job again. [Once] cancels the job's context, and
-//     "holdfast run" stops its command. [NewLocker] and [JobWrapper] only log the loss.
-//
-// # Rerunning a job
-//
-// To rerun a job while its lock is still busy, make sure that the job isn't running, and then free the lock with
-// "holdfast unlock --force NAME". With [NewLocker], the name starts with "gocron:". "holdfast inspect NAME" shows the
-// lock in one of two states:
-//
-//   - Released: the run has finished, or has lost its lock. After a loss, the job may still be running. "holdfast run"
-//     gives it the --grace period to exit.
-//   - Held: the job is running, or its process has died. Make sure that the process shown is gone.
+// For a scheduler that must run in one process, such as asynq's, start and stop it in the function of
+// holdfast.Client.Election's Run, as in the example. Set gocron.WithStopTimeout above your longest job. An election is
+// also a gocron.Elector, while its Run has a function that blocks. A job may then still be running when the next leader
+// starts its own.
 package schedule

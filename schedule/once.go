@@ -11,42 +11,25 @@ import (
 )
 
 // Once returns a function that runs job while holding the named lock. If another process is running the job or ran it
-// recently (see [AtLeast]), the function returns nil without waiting or running job. Pass it to gocron.NewTask, or call
-// it directly. A job that uses Once doesn't need [NewLocker] too.
+// recently (see [AtLeast]), the function returns nil without running job. Pass it to gocron.NewTask without
+// [NewLocker], or call it directly. It doesn't retry a run that fails or is missed, so prefer [Run].
 //
-// Once doesn't retry a run that fails, or catch up on a run that is missed, so prefer [Run] unless you must keep your
-// scheduler or share the job with Java. Give the scheduler the same time zone in all processes; see the package
-// comment.
+// The job's context is canceled with the caller's, and when the lock is lost. The job must then stop.
 //
-// The job's context is canceled when the caller's context is, and also when the lock is lost. After a loss,
-// context.Cause matches holdfast.ErrLost, and the job must stop because another process may run it.
-//
-// If job ran, the function returns its error under the rules of [rlock.Locker.Do]. It adds:
-//   - holdfast.ErrLost if the lock was lost while job ran.
-//   - The error of a failed release, unless the client has holdfast.WithoutReleaseErrors. If job has succeeded, that
-//     error matches holdfast.ErrReleaseFailed.
-//
-// If job could not run, the function returns:
-//   - holdfast.ErrUnavailable if Redis didn't reply within the command timeout (3 s by default,
-//     see holdfast.WithCommandTimeout).
-//   - holdfast.ErrInvalid if it is called inside [Run] or a Lock with the same name. Call job directly there.
-//   - Any other error of rlock.Locker.TryLock.
-//
-// Errors are also logged, except for the job's own error and a cancellation by the caller.
+// If job ran, the function's errors are those of [rlock.Locker.Do]. Otherwise they are those of TryLock, such as
+// holdfast.ErrUnavailable, or holdfast.ErrInvalid inside [Run] or a Lock with the same name. Errors are also logged,
+// except for the job's own error and a cancellation by the caller.
 //
 // # While Java still runs the job
 //
-// Use Once, not Run, until no Java process has the job, and schedule it at the same times as Java. Both sides must keep
-// the lock for a minimum time (see [AtLeast]). Otherwise a short job has finished when the other side tries the lock,
-// and runs again.
+// Use Once until no Java process has the job, and schedule it at the same times as Java. Both sides must keep the lock
+// for a minimum time, or a short job runs twice.
 //
 //   - With Redisson, use the same name, and let Java call tryLock(0, leaseTime, unit) without unlocking.
-//   - With a Redis provider of ShedLock, use a client with holdfast.WithStringLocks and without holdfast.WithPrefix, as
-//     in the ShedLock example. The name is ShedLock's key, such as "job-lock:default:report" for the lock "report" in
-//     the environment "default". A Java run that outlasts lockAtMostFor can delete Go's lock, unless ShedLock has
-//     safeUpdate.
-//   - If ShedLock keeps its locks in a database, Go can't share them. Move the job from Java to Go in one step between
-//     two runs.
+//   - With a Redis provider of ShedLock, use a client with holdfast.WithStringLocks and without a prefix, as in the
+//     example. The name is ShedLock's key, such as "job-lock:default:report". A Java run that outlasts lockAtMostFor
+//     can delete Go's lock, unless ShedLock has safeUpdate.
+//   - If ShedLock keeps its locks in a database, move the job to Go in one step between two runs.
 func Once(client *holdfast.Client, name string, job func(ctx context.Context) error, opts ...Option) func(ctx context.Context) error {
 	name = strings.Clone(name)
 	r := newRunner(client, opts)

@@ -1,5 +1,6 @@
 // Package transport implements script.Transport with go-redis. It decides what is sent to Redis and when, and classifies
-// each failure once, so that no package above it looks at an error of go-redis. Its errors still wrap those of go-redis.
+// each failure once, so that the primitives needn't look at an error of go-redis. Its errors still wrap those of go-redis,
+// which checkup and pubsub examine for the commands that they send themselves.
 //
 // After a lost reply go-redis would retry a script without telling its caller that it may already have run. So scripts
 // are sent with NoRetry, and script.Reply says whether an attempt may have run.
