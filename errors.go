@@ -140,7 +140,7 @@ var ErrNoPubSub = errs.ErrNoPubSub
 //
 //	Name      string         name of the lock, semaphore or limiter
 //	Holder    string         holder ID of the current holder (see Subject); empty if unknown
-//	Remaining time.Duration  the holder's remaining lease; negative if it has no expiry or is unknown
+//	Remaining time.Duration  the holder's remaining lease; negative if it has no expiry or is unknown; 0 while it passes on
 //	Wanted    int64          number of permits requested; 0 for a lock
 //	Free      int64          number of permits that were free; 0 for a lock
 //	Unset     bool           the semaphore was never set, or has expired or been deleted

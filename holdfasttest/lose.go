@@ -1,6 +1,7 @@
 package holdfasttest
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -28,7 +29,7 @@ func (s *Server) Lose(ctx context.Context, name string) (bool, error) {
 		clients[i] = namingClient{c, name}
 	}
 	if !isDown {
-		if err := resolveKey(ctx, clients, name); err != nil {
+		if err := s.resolveKey(ctx, clients, name); err != nil {
 			return false, err
 		}
 	}
@@ -49,25 +50,37 @@ type namingClient struct {
 	name string
 }
 
-// resolveKey gives each client the name that it maps to key. It changes nothing if key is also a client's name for something
-// that is held.
-func resolveKey(ctx context.Context, clients []namingClient, key string) error {
-	resolved := slices.Clone(clients)
+// resolveKey gives each client the name that it maps to key. It changes nothing if a client holds a lock whose name is key.
+func (s *Server) resolveKey(ctx context.Context, clients []namingClient, key string) error {
+	isNamed := func(h holdfast.HeldLock) bool { return h.Name == key }
+	var exists bool
+	s.clock.withKeys(func() { exists = s.mini.Exists(key) || s.mini.Exists(permitsKey(key)) })
+	if !exists || slices.ContainsFunc(clients, func(c namingClient) bool { return slices.ContainsFunc(c.Holds(), isNamed) }) {
+		return nil
+	}
 	for i, c := range clients {
-		for info, err := range c.Locks(listing.ForHolds(ctx), "*") {
-			switch {
-			case errors.Is(err, holdfast.ErrClosed), errors.Is(err, holdfast.ErrInvalid): // those clients hold nothing
-			case err != nil:
-				return err
-			case info.Key == key:
-				resolved[i].name = info.Name
-			case info.Name == key && info.Held():
-				return nil
-			}
+		name, err := nameOf(ctx, c.Client, key)
+		if err != nil && !errors.Is(err, holdfast.ErrClosed) && !errors.Is(err, holdfast.ErrInvalid) { // those clients hold nothing
+			return err
+		}
+		clients[i].name = cmp.Or(name, key)
+	}
+	return nil
+}
+
+// nameOf returns the name that c maps to key, or "". Only a lock's name is found if the mapper does more than add text.
+func nameOf(ctx context.Context, c *holdfast.Client, key string) (string, error) {
+	for _, h := range c.Holds() {
+		if info, err := c.Inspect(ctx, h.Name); err != nil || info.Key == key {
+			return info.Name, err
 		}
 	}
-	copy(clients, resolved)
-	return nil
+	for info, err := range c.Locks(listing.ForHolds(ctx), "*") {
+		if err != nil || info.Key == key {
+			return info.Name, err
+		}
+	}
+	return "", nil
 }
 
 // loseLock ends the holds that clients have of a lock.
@@ -101,6 +114,14 @@ func loseLock(ctx context.Context, clients []namingClient) (lost bool, err error
 
 // permitsSuffix ends the key of the sorted set that has the acquired permits of a semaphore, in Redisson's format.
 const permitsSuffix = ":timeout"
+
+// permitsKey returns that key for the semaphore at key.
+func permitsKey(key string) string {
+	if strings.Contains(key, "{") {
+		return key + permitsSuffix
+	}
+	return "{" + key + "}" + permitsSuffix
+}
 
 // losePermits ends all permits of a semaphore.
 func (s *Server) losePermits(ctx context.Context, clients []namingClient, name string) (lost bool, err error) {
@@ -139,10 +160,7 @@ func (s *Server) losePermits(ctx context.Context, clients []namingClient, name s
 
 // freePermits frees the permits of the semaphore at key without telling their holders, and returns their IDs.
 func (s *Server) freePermits(ctx context.Context, key string) (freed []string, err error) {
-	set := key + permitsSuffix
-	if !strings.Contains(key, "{") {
-		set = "{" + key + "}" + permitsSuffix
-	}
+	set := permitsKey(key)
 	var kind string
 	s.clock.withKeys(func() { kind = s.mini.Type(set) })
 	if kind != "zset" {

@@ -2,6 +2,7 @@ package holdfasttest
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -89,5 +90,11 @@ func TestLoseAcceptsTheFullKey(t *testing.T) {
 				return nil
 			}), holdfast.ErrLost)
 		}
+
+		h, err := s.Client(holdfast.WithNameMapper(strings.ToLower)).Lock("Order").Lock(ctx)
+		require.NoError(t, err)
+		_, err = s.Lose(ctx, "order")
+		require.NoError(t, err)
+		require.ErrorIs(t, context.Cause(h.Context()), holdfast.ErrLost)
 	})
 }

@@ -29,8 +29,9 @@ import (
 // deadlock, neither with each other nor with code that nests the same locks.
 //
 // A call can still be overtaken repeatedly if its turns at the members after the first take over a second in all, as
-// with four members that each have a queue of 400 ms, or if other code nests the members in another order. If such a
-// call must be served, nest the locks, in the same order everywhere.
+// with four members that each have a queue of 400 ms, or if other code nests the members in another order. After a wait in
+// which a member kept its holder, the client holds nothing while it waits for that member, for up to 30 s. If such a call must
+// be served, nest the locks, in the same order everywhere.
 type MultiLock struct {
 	composite // members are in the order of acquisition
 }

@@ -87,8 +87,11 @@ func (a *multiAttempt) awaitPatiently(i int, call *compositeCall, p patience) er
 	var holder string
 	p.onBusy = func(busy *errs.NotAcquiredError) { holder = busy.Holder }
 	h, err := call.tryMember(nestedContext(a.call.ctx, a.last), m, p)
-	if errors.Is(err, errs.ErrNotAcquired) && cmp.Or(errs.HolderIn(err), holder) == holder && m.core() != nil && !a.call.deadlinePassed() {
-		m.core().PausePatience(pauseFactor * time.Since(start))
+	waited := time.Since(start)
+	isFutile := errors.Is(err, errs.ErrNotAcquired) && cmp.Or(errs.HolderIn(err), holder) == holder
+	wasCutShort := a.call.deadlinePassed() || waited < start.Sub(a.since) // earlier members have used most of the patience
+	if isFutile && !wasCutShort && m.core() != nil {
+		m.core().PausePatience(pauseFactor * waited)
 	}
 	return a.add(i, h, err)
 }

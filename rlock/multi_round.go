@@ -146,6 +146,9 @@ func (a *multiAttempt) tryBatch(batch []int, first int) (failed int, err error) 
 	}
 	for _, i := range batch {
 		if err := a.try(i, i > first); err != nil {
+			if errors.Is(err, errs.ErrNotAcquired) {
+				a.history.foundBusy(i)
+			}
 			return i, err
 		}
 	}

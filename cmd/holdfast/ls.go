@@ -222,14 +222,18 @@ func (c *lsCmd) explainEmpty(p *program, s *session, matched, undecided int) str
 		return countNames(matched) + " found, only free fenced locks; use --all to list them"
 	case c.Jobs:
 		return fmt.Sprintf("no scheduled job matches '%s'; %s", escape(p.prefix+c.Pattern), p.prefixAdvice())
-	case c.searchesHolds(): // there may be free fenced locks
-		return fmt.Sprintf("nothing that matches '%s' is held", escape(p.prefix+c.Pattern))
-	case c.Pattern == "*" && p.prefix != "":
-		return fmt.Sprintf("no name begins with '%s'", escape(p.prefix))
-	case c.Pattern == "*":
-		return "no locks or other primitives in this Redis database"
 	}
-	nothing := fmt.Sprintf("no name matches '%s'", escape(cmp.Or(c.patterns.added, c.Pattern)))
+	except := ""
+	if c.searchesHolds() {
+		except = ", apart from any free fenced locks"
+	}
+	switch {
+	case c.Pattern == "*" && p.prefix != "":
+		return fmt.Sprintf("no name begins with '%s'%s", escape(p.prefix), except)
+	case c.Pattern == "*":
+		return "no locks or other primitives in this Redis database" + except
+	}
+	nothing := fmt.Sprintf("no name matches '%s'%s", escape(cmp.Or(c.patterns.added, c.Pattern)), except)
 	if strings.ContainsAny(c.Pattern, `*?[\`) {
 		return nothing
 	}

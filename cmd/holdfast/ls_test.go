@@ -122,7 +122,8 @@ func TestLsExplainsAnEmptyList(t *testing.T) {
 		name + "-fenced":            "holdfast: 1 name found, only free fenced locks; use --all to list them\n",
 		name + "* --held":           "holdfast: 1 name found, none held\n",
 		name + ":semaphore --stuck": "holdfast: 1 name found, none stuck\n",
-		name + "-fenced --held":     "holdfast: nothing that matches '" + name + "-fenced' is held\n",
+		name + "-fenced --held":     "holdfast: no name matches '" + name + "-fenced', apart from any free fenced locks\n",
+		name + " --stuck":           "holdfast: no name matches '" + name + "', apart from any free fenced locks; did you mean '" + name + "*'?\n",
 		name + " --json":            "",
 	} {
 		code, stdout, stderr := holdfastCall(t, append([]string{"ls"}, strings.Fields(args)...)...)

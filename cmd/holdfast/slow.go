@@ -44,8 +44,12 @@ func (p *program) allowForSlowRedis(ctx context.Context, how patience) holdfast.
 	if needed <= usualTimeout {
 		return nil
 	}
-	if how == asNeeded {
-		p.warnf("Redis is slow: a reply takes %v", reply.Round(time.Millisecond))
+	switch reply = reply.Round(time.Millisecond); {
+	case how == asNeeded:
+		p.warnf("Redis is slow: a reply takes %v", reply)
+	case p.diagnoses && 2*reply >= usualTimeout:
+		p.warnf("a reply takes %v, so locks work only in a service whose WithCommandTimeout is well above %v; the checks assume %v",
+			reply, 2*reply, needed.Round(time.Second))
 	}
 	return holdfast.WithCommandTimeout(needed)
 }

@@ -45,7 +45,7 @@ type checkup struct {
 	*Checker
 	// thorough is false for Ping, which stops at a primary's first failure and omits the checks that only advise.
 	thorough bool
-	// slowReply is how long a reply takes, if an earlier run has timed out on a slow server.
+	// slowReply is how long a reply takes. It is 0 until the server has replied.
 	slowReply time.Duration
 }
 
@@ -68,7 +68,7 @@ func (c *Checker) Ping(ctx context.Context) error {
 		return err
 	}
 	var warnings []error
-	for _, check := range checks {
+	for _, check := range merge(checks) {
 		if check.Status == Failed && errs.MentionsTimeout(check.Err) {
 			return fmt.Errorf("%w; it may also be slow, which Diagnose and holdfast doctor measure", check.Err)
 		}
@@ -87,6 +87,7 @@ func (c *Checker) Diagnose(ctx context.Context) ([]Check, error) {
 	if err != nil {
 		return nil, err
 	}
+	checks = merge(checks)
 	for _, warning := range append(c.checkPrefix(), c.warnings...) {
 		checks[slices.Index(names, warning.Name)].addWarning(warning)
 	}
@@ -109,6 +110,7 @@ func (c *Checker) checkPrefix() []Check {
 	return []Check{advised(Connection, w.Detail, w.Advice)}
 }
 
+// run returns the results of all primaries, unmerged.
 func (c checkup) run(ctx context.Context) ([]Check, error) {
 	probes, err := c.probeKeys(ctx)
 	if err != nil {
@@ -136,7 +138,7 @@ func (c checkup) run(ctx context.Context) ([]Check, error) {
 			return nil, check.Err
 		}
 	}
-	return merge(all), nil
+	return all, nil
 }
 
 // interrupted returns the error of a run whose context ended or whose client was closed. It prefers a failure,
@@ -160,6 +162,7 @@ func (c checkup) checkPrimary(ctx context.Context, key string) (found []Check) {
 			return found
 		}
 	}
+	c.slowReply = max(c.slowReply, c.svc.Runner.RoundTrip()) // the server has just replied
 	node, options, err := c.primary(ctx, key)
 	if err != nil {
 		return append(found, blame(err))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
@@ -23,7 +24,7 @@ const (
 
 // timeout returns how long one step may take. A client keeps its connections, but the checks may have to open one for a step.
 func (c checkup) timeout() time.Duration {
-	return max(c.svc.CommandTimeout, repliesPerStep*max(c.slowReply, c.svc.Runner.RoundTrip()))
+	return max(c.svc.CommandTimeout, repliesPerStep*c.slowReply)
 }
 
 // isSlow reports whether a reply takes a thirtieth of the command timeout, which is 100 ms by default.
@@ -35,25 +36,61 @@ func (c checkup) runPatiently(ctx context.Context) ([]Check, error) {
 	if err != nil {
 		return nil, err
 	}
-	connection := checks[slices.Index(names, Connection)]
-	if !errs.MentionsTimeout(connection.Err) {
-		return checks, nil
+	replies := c.timeSilentNodes(ctx, checks)
+	if ctx.Err() != nil || task.IsClosed(c.svc.Tasks.Done()) {
+		return nil, c.interrupted(ctx, nil)
 	}
-	node, _ := errors.AsType[nodeError](connection.Err)
-	c.slowReply = transport.TimeReply(ctx, c.transport.Bare(), node.addr)
-	switch limit := c.transport.ReadTimeout(); {
-	case !isSlow(c.slowReply, c.svc.CommandTimeout):
-		return checks, nil
-	case c.slowReply < limit:
-		return c.run(ctx)
-	default:
-		err := fmt.Errorf("%w: it is slow: a reply takes %v, but the client waits only %v", errs.ErrUnavailable, c.slowReply.Round(time.Millisecond), limit)
-		tooSlow := problem(RoundTrip, Failed, err, slowAdvice+", and any read_timeout with it")
-		if node.addr != "" {
-			tooSlow.locate(node.addr)
+	limit := c.transport.ReadTimeout()
+	for _, reply := range replies {
+		if isSlow(reply, c.svc.CommandTimeout) && reply < limit {
+			c.slowReply = max(c.slowReply, reply)
 		}
-		return merge([]Check{passed(Connection, "Redis replies"), tooSlow}), nil
 	}
+	if c.slowReply > 0 {
+		if checks, err = c.run(ctx); err != nil {
+			return nil, err
+		}
+	}
+	for i, check := range checks {
+		if node, ok := silentNode(check); ok && replies[node] >= limit {
+			err := fmt.Errorf("%w: it is slow: a reply takes %v, but the client waits only %v", errs.ErrUnavailable, replies[node].Round(time.Millisecond), limit)
+			checks[i] = problem(RoundTrip, Failed, err, slowAdvice+", and any read_timeout with it")
+			if node != "" {
+				checks[i].locate(node)
+			}
+			checks = append(checks, passed(Connection, "Redis replies"))
+		}
+	}
+	return checks, nil
+}
+
+// silentNode reports whether check failed for lack of a reply. It returns the address of the node if that is known, on a cluster.
+func silentNode(check Check) (addr string, ok bool) {
+	node, _ := errors.AsType[nodeError](check.Err)
+	return node.addr, check.Name == Connection && errs.MentionsTimeout(check.Err)
+}
+
+// timeSilentNodes returns how long each server at which a check has timed out takes for one reply, or 0 if it sends none.
+func (c checkup) timeSilentNodes(ctx context.Context, checks []Check) map[string]time.Duration {
+	var nodes []string
+	for _, check := range checks {
+		if node, ok := silentNode(check); ok && !slices.Contains(nodes, node) {
+			nodes = append(nodes, node)
+		}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(c.svc.Tasks.Context(), cancel)()
+	times := make([]time.Duration, len(nodes))
+	task.Each(len(nodes), concurrency, func(i int) error {
+		times[i] = transport.TimeReply(ctx, c.transport.Bare(), nodes[i])
+		return nil
+	})
+	replies := make(map[string]time.Duration)
+	for i, node := range nodes {
+		replies[node] = times[i]
+	}
+	return replies
 }
 
 // checkRoundTrip measures how long the primary that serves key takes to reply to a script.

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
-// dialer opens the connections of one URL. The default dialer of go-redis ignores the context during the handshake,
-// and its connections keep sending after they are closed.
+// dialer opens the connections of one URL. Unlike with the dialer of go-redis, a closed connection sends no more,
+// a TLS handshake can outlast its dial, and the wrong scheme is explained.
 type dialer struct {
 	tls    *tls.Config // nil without TLS
 	roots  *rootsFile  // nil with the system's roots

@@ -151,7 +151,7 @@ func WithLastError(cancelErr, last error) error {
 // MentionsTimeout reports whether Redis was unavailable because of a timeout, so that it may only be slow. It reads the
 // text, because an error doesn't wrap the failure of another call that it quotes. Use it only for advice.
 func MentionsTimeout(err error) bool {
-	return errors.Is(err, ErrUnavailable) && (strings.Contains(err.Error(), "timeout") || strings.Contains(err.Error(), "timed out"))
+	return errors.Is(err, ErrUnavailable) && (strings.Contains(err.Error(), "i/o timeout") || strings.Contains(err.Error(), "timed out"))
 }
 
 // Invalid returns an error that matches ErrInvalid. Its text should say what is wrong and how to fix it.

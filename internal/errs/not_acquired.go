@@ -13,7 +13,7 @@ type NotAcquiredError struct {
 	// Name is the name of the lock or other primitive.
 	Name string
 	// Remaining is the holder's remaining lease, or the time until enough permits may be free. It is negative
-	// if there is no expiry or the time is unknown.
+	// if there is no expiry or the time is unknown, and 0 while a free lock is passing to another waiter.
 	Remaining time.Duration
 	// Holder is the holder ID as stored in Redis: <client id>:<owner id>:<number>, or <client id>:<thread id>
 	// for Redisson. It has the prefix "done." while a released lock stays reserved for its minimum hold time.

@@ -210,7 +210,9 @@ func (e *entry) recordEndLocked(g *grant, reason errs.Reason) {
 func (e *entry) reserveLocked(now time.Time, g *grant, d time.Duration) {
 	e.grants.reserve(g, e.serverTime(now).add(d))
 	start, length := g.lease.Present()
-	if start.Add(length + deadlineSlack/2).Before(now.Add(d)) { // if this process dies, only the TTL enforces it
+	// If this process dies, only the key's TTL keeps the lock reserved. So raise the TTL unless it already covers d, give or
+	// take the error of the clock estimate.
+	if keyExpiry := start.Add(length); keyExpiry.Add(deadlineSlack / 2).Before(now.Add(d)) {
 		e.addOpLocked(newMinHoldOp(g))
 		e.wakeSenderLocked()
 	}

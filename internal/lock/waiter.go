@@ -123,7 +123,8 @@ func (e *entry) moveWaiterLocked(w *waiter, to waiterState) {
 // requeueLocked puts a waiter whose pending grant was lost back into its line: at the front, unless it needs a
 // new ticket.
 func (e *entry) requeueLocked(w *waiter) {
-	w.line.tries.remove(func(other *waiter) bool { return other == w }) // its old entry would count again
+	// A roster drops its members lazily, so it may still have w. Listing w again would then put it there twice.
+	w.line.tries.remove(func(other *waiter) bool { return other == w })
 	e.listWaiterLocked(w)
 	if w.line.id != lineFair {
 		w.line.JoinFront(w)

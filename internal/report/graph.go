@@ -105,8 +105,9 @@ func (v View) cycles() []Cycle {
 	return cycles
 }
 
-// spareCreation returns c, beginning with the call of Ensure that waits for the creation in which its first wait runs, if
-// there is a breakable one. The failure of a creation doesn't end the cycle, because another caller begins the next.
+// spareCreation rotates c so that its first wait, the victim, doesn't run inside the create function of an Ensure. Failing that
+// wait wouldn't end the cycle, because another caller would begin the next creation. The victim is instead the call of Ensure
+// that waits for the creation, if that call is breakable.
 func (c Cycle) spareCreation() Cycle {
 	for i := len(c) - 1; i > 0 && c[(i+1)%len(c)].Waiter.Detached; i-- {
 		if w := c[i].Waiter; w.IsEnsure && !w.Detached && w.Breakable {

@@ -104,7 +104,8 @@ func (t *Transport) reply(ctx context.Context, c *script.Call, sentAt time.Time,
 		MayBeKeySpecific: mayBeKeySpecific(err),
 		LeftAt:           got.leftAt,
 	}
-	if got.leftAt.IsZero() { // it had no batch, which would have recorded that
+	// A batch records its error at its server when it ends. This attempt failed before it was in a batch.
+	if got.leftAt.IsZero() {
 		t.serverOf(c.Keys[0]).recordError(err)
 	}
 	if ran && class == rejected && t.classOf(c) == replicated && !isMisconfigured(err) { // WAIT was rejected

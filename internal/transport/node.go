@@ -51,7 +51,7 @@ func (t *Transport) Primaries(ctx context.Context) (nodes []script.Node, err err
 }
 
 // routedPrimaries returns the addresses to which go-redis sends the slots, of which there are at most the given number. With
-// CLUSTER SHARDS it also lists primaries without a slot, such as a dead one that was replaced. It sends nothing.
+// CLUSTER SHARDS it also lists primaries without a slot, such as a dead one that was replaced.
 func (t *Transport) routedPrimaries(ctx context.Context, most int) map[string]bool {
 	const slots = 16384
 	var isSeen [slots]bool

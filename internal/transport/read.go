@@ -126,7 +126,7 @@ func (t *Transport) readOnce(ctx context.Context, key string, cmd redis.Cmder) r
 
 // sendRead sends first and then cmd, which only reads, in a batch of queries. With asksRole it returns the server's role.
 func (t *Transport) sendRead(ctx context.Context, s *server, asksRole bool, cmd redis.Cmder, first ...redis.Cmder) role {
-	// A batch for unknown nodes would wait for the slowest of them.
+	// Without a node it is sent alone, as in sendTo.
 	b := &batch{class: readOnly, isUrgent: s.node == nil, asksRole: asksRole, needsNode: asksRole || len(first) > 0}
 	b.cmds = append(append(b.own[:0], first...), cmd)
 	if _, isScript := cmd.(*command); isScript {

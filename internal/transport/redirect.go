@@ -1,12 +1,14 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"strings"
 	"sync"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/maintnotifications"
 )
 
 // redirection returns the node that a MOVED or ASK error names, and the commands that must precede the redirected
@@ -24,11 +26,7 @@ func (t *Transport) redirection(ctx context.Context, from *server, err error) (n
 	if words[0] == "ASK" { // the slot is migrating to that node
 		first = []redis.Cmder{redis.NewCmd(ctx, "asking")}
 	}
-	addr := words[2]
-	if port, isSameHost := strings.CutPrefix(addr, ":"); isSameHost { // with cluster-preferred-endpoint-type unknown-endpoint
-		host, _, _ := net.SplitHostPort(source.Options().Addr) // it was dialed
-		addr = net.JoinHostPort(host, port)
-	}
+	addr := dialAddr(words[2], source.Options().Addr)
 	// A reload asks a random node, which may be frozen. So the command waits for one only if its node is new.
 	if node = t.connectedNode(addr); node == nil {
 		if node = t.loadPrimaries(ctx)[addr]; node == nil && first != nil {
@@ -42,19 +40,41 @@ func (t *Transport) redirection(ctx context.Context, from *server, err error) (n
 	return node, first
 }
 
+// dialAddr returns go-redis's form of the address in a redirection. Redis writes no brackets around an IPv6 address, and with
+// cluster-preferred-endpoint-type unknown-endpoint it omits the host, which is then that of source.
+func dialAddr(named, source string) string {
+	i := strings.LastIndexByte(named, ':')
+	host, port := strings.Trim(named[:max(i, 0)], "[]"), named[i+1:]
+	if host == "" {
+		host, _, _ = net.SplitHostPort(source) // it was dialed
+	}
+	return net.JoinHostPort(host, port)
+}
+
 // importingNode returns a client for a primary that is importing its first slot, and so isn't in the slot map. It has the
-// settings of source. go-redis has its own client for that node, but offers no way to get it.
+// settings of source, but no hooks of OnNewNode. go-redis has its own client for that node, but offers no way to get it.
 func (t *Transport) importingNode(source *redis.Client, addr string) *redis.Client {
 	t.nodesMu.Lock()
 	defer t.nodesMu.Unlock()
-	if t.importing[addr] == nil {
-		o := *source.Options()
-		o.Addr, o.NodeAddress, o.MinIdleConns = addr, addr, 0
-		node := t.cluster.Options().NewClient(&o)
-		context.AfterFunc(t.cfg.Tasks.Context(), func() { _ = node.Close() }) // the client is closed, so no caller could be told
-		t.importing[addr] = node
+	if node := t.importing[addr]; node != nil {
+		return node
 	}
-	return t.importing[addr]
+	o, cluster := *source.Options(), t.cluster.Options()
+	o.Addr, o.NodeAddress, o.MinIdleConns, o.MaxRetries = addr, addr, 0, -1
+	// go-redis has rewritten these for source, and can't take its own results as input.
+	o.ReadTimeout, o.WriteTimeout, o.PushNotificationProcessor = cmp.Or(o.ReadTimeout, -1), cmp.Or(o.WriteTimeout, -1), nil
+	o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
+	node := cluster.NewClient(&o)
+	closeNode := func() {
+		<-t.cfg.Tasks.Done()
+		_ = node.Close() // the client is closed, so no caller could be told
+	}
+	if !t.cfg.Tasks.Go(closeNode) {
+		closeNode()
+		return nil
+	}
+	t.importing[addr] = node
+	return node
 }
 
 // connectedNode returns the client of the node at addr, or nil if it has no connection. go-redis closes the client of a

@@ -234,3 +234,11 @@ func (h *nodeHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Pro
 		return err
 	}
 }
+
+func TestAddressOfARedirection(t *testing.T) {
+	for named, want := range map[string]string{
+		"10.0.0.2:7001": "10.0.0.2:7001", ":7001": "10.0.0.1:7001", "::1:7001": "[::1]:7001", "[2001:db8::1]:7001": "[2001:db8::1]:7001",
+	} {
+		require.Equal(t, want, dialAddr(named, "10.0.0.1:7000"))
+	}
+}

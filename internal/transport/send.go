@@ -54,9 +54,11 @@ func (t *Transport) classOf(c *script.Call) class {
 // hasOwnTimeout reports whether a call has a short timeout. Such a call is sent alone, as soon as there is a connection.
 func hasOwnTimeout(c *script.Call) bool { return c.Inline || c.Timeout > 0 }
 
-// sendTo sends first and then cmd, which is that of c, in one batch. It returns the outcome of cmd.
+// sendTo sends cmd, the command of c, to s and returns its outcome. first is ASKING after a redirection, and precedes cmd on
+// its connection.
 func (t *Transport) sendTo(ctx context.Context, s *server, c *script.Call, cmd *command, first ...redis.Cmder) outcome {
-	// A batch for unknown nodes would wait for the slowest of them.
+	// Until a cluster's slot map is loaded, s has no node. The command is then sent alone, because a shared batch could span
+	// several nodes, and would wait for the slowest.
 	b := &batch{class: t.classOf(c), isUrgent: hasOwnTimeout(c) || s.node == nil, isInline: c.Inline, hasShortTimeout: c.Timeout > 0}
 	b.cmds = append(append(b.own[:0], first...), cmd)
 	b.needsNode = len(first) > 0
