@@ -47,7 +47,7 @@ func (c *Client) Waits(ctx context.Context) (Waits, error) { return inspect.Read
 // log slow waits or detect deadlocks either. It can still read the reports of others.
 //
 // By default a client sends at most one command per second for its report, and none while all its waits and holds are
-// younger than a second. An uncontended lock keeps 99.9 % of its speed ("make bench BENCH=CostOfReports"). If Redis
+// younger than a second. An uncontended lock keeps 99.9 % of its speed ("make bench RUN=CostOfReports"). If Redis
 // refuses that command, the client logs a warning and backs off; docs/acl.md lists the permissions. Locks never depend
 // on reports.
 //

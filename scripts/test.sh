@@ -165,7 +165,7 @@ echo "build and test with the race detector"
 # go test starts packages in the order of its arguments.
 longest='/(primitives|integration/(suites|simulation))$'
 long='/(examples|cmd/holdfast|integration/(redisson|trials))$'
-# These are too slow with the race detector, so a pattern doesn't select them. See make load and make liveness.
+# These are too slow with the race detector, so a pattern doesn't select them. See the parts load and liveness of make verify.
 for slow in simulation/load simulation/liveness; do
   if [[ $PKGS != *$slow* ]]; then
     all=$(grep -v "/$slow\$" <<<"$all")

@@ -5,8 +5,13 @@
 #   scripts/verify.sh [part…]
 #   scripts/verify.sh --list
 #
-#   CI_MINUTES     total time limit, to stop a hung step (240)
+#   LONG           1 runs the long form of each part that has one: the functions long_… below
+#   SEED, KIND     replay one history or workload of the parts histories and liveness; KIND alone selects a primitive
+#   RUN            selects tests of the part redisson, and of TestLoad in the part load, such as fair/overload
+#   FAULTS         selects planted bugs of the part faults
 #   LARGE_FLEETS   true runs the fleet tests of the part load with up to 500 clients
+#   SOAK, NAMES    the duration of a soak, and the number of names of each kind
+#   CI_MINUTES     total time limit, to stop a hung step (240, or 1440 with LONG)
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -16,6 +21,8 @@ parts=(lint test failovers topologies integration redisson compat install newest
 part_lint() { step "lint" scripts/lint.sh; }
 
 part_test() { step "test" scripts/test.sh; }
+
+long_test() { step "flakes" scripts/flakes.sh ${RUN:+-run "$RUN"}; }
 
 part_failovers() {
   step "set-up" scripts/programs.sh servers
@@ -34,7 +41,12 @@ part_integration() {
   step "integration" env PKGS="$packages ./test/bench/peers" scripts/test.sh
 }
 
-part_redisson() { step "redisson" env -u HOLDFAST_REDISSON PKGS=./integration/redisson scripts/test.sh -tags verify; }
+part_redisson() { step "redisson" env -u HOLDFAST_REDISSON PKGS=./integration/redisson scripts/test.sh -tags verify ${RUN:+-v -run "$RUN"}; }
+
+long_redisson() {
+  step "set-up" env PKGS=./integration/redisson scripts/test.sh --setup
+  step "redisson" env HOLDFAST_REDISSON_SOAK="${SOAK:-10m}" go test -tags verify -count=1 -timeout 0 -v -run '^TestSoak$' ./integration/redisson
+}
 
 part_compat() { step "compat" scripts/compat.sh; }
 
@@ -53,7 +65,18 @@ part_examples() {
   step "gin and fiber" env GOWORK=off go test -C examples/frameworks -count=1 ./...
 }
 
-part_histories() { step "histories" "${simulate[@]}" ./integration/simulation -for 0 -histories 1000 -bursts 100; }
+part_histories() {
+  if [ -n "${SEED:-}" ]; then
+    step "history $SEED" "${simulate[@]}" -v -run '^TestHistories$' ./integration/simulation -seed "$SEED" ${KIND:+-kind "$KIND"}
+  else
+    step "histories" "${simulate[@]}" ./integration/simulation -for 0 -histories 1000 -bursts 100 ${KIND:+-kind "$KIND"}
+  fi
+}
+
+long_histories() {
+  step "histories" "${simulate[@]}" -timeout 0 -v -run '^TestHistories$' ./integration/simulation \
+    -for "${SOAK:-10m}" -first "$(date +%s)000" ${KIND:+-kind "$KIND"}
+}
 
 # The packages of the simulation that other parts run without the race detector.
 part_race() {
@@ -61,16 +84,34 @@ part_race() {
   step "histories and bursts" go test -count=1 -timeout 30m ./integration/simulation -run '^Test(Histories|LateCopies|Bursts)' -for 0 -histories 30 -bursts 6
 }
 
-part_liveness() { step "liveness" "${simulate[@]}" ./integration/simulation/liveness; }
+part_liveness() {
+  if [ -n "${SEED:-}" ]; then
+    step "workload $SEED" "${simulate[@]}" -v -run '^TestWorkloads' ./integration/simulation/liveness -seed "$SEED" ${KIND:+-kind "$KIND"}
+  else
+    step "liveness" "${simulate[@]}" ./integration/simulation/liveness ${KIND:+-kind "$KIND"}
+  fi
+}
 
-part_load() { step "load" "${simulate[@]}" ./integration/simulation/load -large-fleets="${LARGE_FLEETS:-false}"; }
+long_liveness() {
+  step "liveness" "${simulate[@]}" -timeout 0 -v -run '^TestWorkloads' ./integration/simulation/liveness -first "${FIRST:-1}" \
+    -workloads "${WORKLOADS:-5000}" -streams "${STREAMS:-200}" -troubles "${TROUBLES:-100}" ${KIND:+-kind "$KIND"}
+}
 
-part_faults() { step "faults" scripts/faults.sh; }
+part_load() {
+  step "load" "${simulate[@]}" ${RUN:+-v -run "^TestLoad\$/$RUN"} ./integration/simulation/load -large-fleets="${LARGE_FLEETS:-false}"
+}
+
+long_load() { LARGE_FLEETS=true part_load; }
+
+# shellcheck disable=SC2086 # FAULTS is a list of names
+part_faults() { step "faults" scripts/faults.sh ${FAULTS:-}; }
 
 part_outages() {
   step "set-up" scripts/programs.sh servers
   step "outages" env HOLDFAST_REDIS_SERVER="$redis8" scripts/outages.sh
 }
+
+long_outages() { GOFLAGS="$GOFLAGS -race=false" OUTAGES=${OUTAGES:-200} part_outages; }
 
 part_incidents() {
   step "set-up" scripts/programs.sh servers
@@ -86,9 +127,16 @@ part_chaos() {
   step "chaos on Valkey 9" env TOPOLOGIES=cluster scripts/chaos.sh -server "$valkey9"
 }
 
+long_chaos() { DURATION=${DURATION:-10m} SEEDS=${SEEDS:-1 2 3 4 5} part_chaos; }
+
 part_soak() {
   step "soak" go run -race=false ./integration/soak -duration "${SOAK:-2m}"
   step "names" go test -race=false -count=1 -timeout 40m ./integration/soak -run '^TestNamesLeave' -names "${NAMES:-20000}"
+}
+
+long_soak() {
+  step "soak" go run -race=false ./integration/soak -duration "${SOAK:-10m}" -svg docs/soak.svg
+  step "names" go test -race=false -count=1 -timeout 0 ./integration/soak -run '^TestNamesLeave' -names "${NAMES:-1000000}"
 }
 
 # The benchmarks print their figures, and fail only if a call fails.
@@ -106,9 +154,14 @@ for part; do
   fi
 done
 
-title=verify limit=$((${CI_MINUTES:-240} * 60))
+minutes=${LONG:+1440}
+title=verify limit=$((${CI_MINUTES:-${minutes:-240}} * 60))
 source scripts/steps.sh
 step "set-up" env PKGS=. scripts/test.sh --setup
 for part; do
-  "part_$part"
+  if [ -n "${LONG:-}" ] && declare -F "long_$part" >/dev/null; then
+    "long_$part"
+  else
+    "part_$part"
+  fi
 done

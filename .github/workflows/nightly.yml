@@ -61,4 +61,4 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - uses: mamba-org/setup-micromamba@v2
       - run: scripts/programs.sh servers
-      - run: HOLDFAST_REDIS_SERVER=.cache/servers/redis-8.8.0/bin/redis-server make flakes
+      - run: HOLDFAST_REDIS_SERVER=.cache/servers/redis-8.8.0/bin/redis-server make verify PART=test LONG=1

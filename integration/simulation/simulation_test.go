@@ -79,7 +79,7 @@ func stacks(p plan) string {
 }
 
 func howToRepeat(p plan) string {
-	return fmt.Sprintf("run it again: make simulate SEED=%d KIND=%s", p.seed, p.kind.name)
+	return fmt.Sprintf("run it again: make verify PART=histories SEED=%d KIND=%s", p.seed, p.kind.name)
 }
 
 func (f found) String() string {

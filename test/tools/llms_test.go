@@ -13,5 +13,5 @@ func TestLLMsTextIsCurrent(t *testing.T) {
 	require.NoError(t, err)
 	got, err := os.ReadFile(root + "/llms.txt")
 	require.NoError(t, err)
-	require.True(t, want == string(got), "run make llms, and commit llms.txt")
+	require.True(t, want == string(got), "run make generate PART=llms, and commit llms.txt")
 }

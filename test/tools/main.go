@@ -1,7 +1,7 @@
 // Command tools generates files of the documentation, and prints them:
 //
-//	tools llms        llms.txt; make llms runs it
-//	tools recording   the README's animation, from the demo's output on stdin; make demo-svg runs it
+//	tools llms        llms.txt; make generate PART=llms runs it
+//	tools recording   the README's animation, from the demo's output on stdin; make generate PART=demo runs it
 //
 // Its tests also check the links of the documentation, and the doc comments as users see them.
 package main

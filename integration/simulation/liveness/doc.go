@@ -16,5 +16,5 @@
 //
 // A failing workload on one name is shrunk before it is printed. To repeat one:
 //
-//	make liveness SEED=42
+//	make verify PART=liveness SEED=42
 package liveness

@@ -71,7 +71,7 @@ func holds(t *testing.T, seed uint64) bool {
 	v := check(h)
 	if v != nil {
 		h, v = shrink(t, h, v)
-		t.Errorf("seed %d: VIOLATION: %s: %v\n%vrun it again: make liveness SEED=%d KIND=%s", seed, v.check, v.err, h, seed, h.kind.name)
+		t.Errorf("seed %d: VIOLATION: %s: %v\n%vrun it again: make verify PART=liveness SEED=%d KIND=%s", seed, v.check, v.err, h, seed, h.kind.name)
 	}
 	if *seedFlag != 0 {
 		for _, c := range h.calls {

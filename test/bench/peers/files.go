@@ -84,8 +84,8 @@ func (s section) replace(text, body []byte) ([]byte, error) {
 		at, target = title+len(pageTitle), loadSection
 	}
 	if at < 0 {
-		return nil, fmt.Errorf("the page has no markers for the section %q, and no place for them: run make bench-peers first", s)
+		return nil, fmt.Errorf("the page has no markers for the section %q, and no place for them: run make bench PART=peers first", s)
 	}
-	added := fmt.Appendf(nil, "<!-- BEGIN %[1]s: written by `make bench-%[3]s` from test/bench/peers/%[1]s.md.tmpl -->\n%[2]s<!-- END %[1]s -->\n\n", s, body, target)
+	added := fmt.Appendf(nil, "<!-- BEGIN %[1]s: written by `make bench PART=%[3]s` from test/bench/peers/%[1]s.md.tmpl -->\n%[2]s<!-- END %[1]s -->\n\n", s, body, target)
 	return slices.Concat(text[:at], added, text[at:]), nil
 }

@@ -1,0 +1,45 @@
+#!/usr/bin/env bash
+# Runs one kind of measurement. It needs an otherwise idle machine.
+#
+#   scripts/bench.sh [part]
+#
+#   client     how the client's cost grows, and what a free lock costs (the default); BENCHTIME as for go test (1x)
+#   peers      beside other libraries, on loopback (6 minutes); ROUNDS (9)
+#   load       latency and served rate through a link of 2 ms (5 minutes); WINDOW=5s, PROFILE=folder
+#   fleet      10, 100 and 500 clients on one name (4 minutes); CLIENTS=10,100, WINDOW=1s
+#   cost       what a free name costs Redis and the client (1 minute); needs valgrind
+#   compile    the CPU time of compiling (2 minutes); AT=commit also measures that commit
+#   redisson   how fairly two JVMs and two Go clients share one lock
+#   trials     the losses, failovers and restarts of docs/reliability.md
+#
+# RUN is a regular expression that selects benchmarks or rows. peers, load, fleet and cost rewrite their sections of
+# docs/benchmarks.md, unless RUN, WINDOW, PROFILE or CLIENTS is set.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+# benchmark runs the benchmarks of a package, with further flags of go test.
+benchmark() {
+  PKGS=$1 scripts/test.sh --setup
+  go test -run '^$' -bench "${RUN:-.}" -benchtime "${BENCHTIME:-1x}" -timeout 60m "${@:2}" "$1"
+}
+
+# compare runs test/bench/peers with the given flags.
+compare() {
+  local selection=(${RUN:+-run "$RUN"} ${WINDOW:+-time "$WINDOW"} ${PROFILE:+-profile "$PROFILE"} ${CLIENTS:+-clients "$CLIENTS"})
+  [ ${#selection[@]} -gt 0 ] || selection=(-out docs)
+  scripts/test.sh --setup
+  go run ./test/bench/peers "$@" "${selection[@]}"
+}
+
+case ${1:-client} in
+  client) benchmark ./test/bench ;;
+  peers) compare -rounds "${ROUNDS:-9}" ;;
+  load | fleet | cost) compare "-$1" ;;
+  compile) scripts/bench-compile.sh ${AT:+"$AT"} ;;
+  redisson) benchmark ./integration/redisson ;;
+  trials) benchmark ./integration/trials -tags verify ;;
+  *)
+    echo "no part is called '$1'. The parts are: client peers load fleet cost compile redisson trials" >&2
+    exit 2
+    ;;
+esac
