@@ -225,21 +225,13 @@ func (c *Client) ID() string { return c.services.ClientID }
 func (c *Client) Logger() *slog.Logger { return c.logger }
 
 // Resume takes over a detached hold, given the handle that Hold.Detach returned in this process or another. A handle
-// can be resumed only once. Resume doesn't wait for the lock, but it retries for up to the command timeout if Redis
-// doesn't reply.
+// can be resumed only once, by a client with the same server, prefix and name mapper. Resume doesn't wait for the lock.
 //
-// This client then renews the hold with its own lease, unless the [Lease] option sets a fixed one. The hold
-// belongs to the explicit owner of ctx, or to a new owner if ctx has none. It keeps its fencing token.
+// The hold keeps its fencing token, and belongs to the explicit owner of ctx, if any. This client renews it, unless
+// [Lease] sets a fixed lease. If one member of a multi lock is lost, the others are released.
 //
-// The client must use the same server, prefix and name mapper as the client that detached the hold. Otherwise it
-// reads a different key and returns ErrNotHeld.
-//
-// If ctx is canceled during the call, the handle stays valid. It is restored in the background, and another Resume of
-// the same handle waits until that is done. There are two exceptions, in which the handle becomes invalid and the next
-// Resume returns ErrNotHeld: the client has another read hold of the same lock, or the network delays the canceled
-// command until after the handle is restored.
-//
-// The handle of a multi lock is resumed member by member. If one member is lost, the others are released.
+// If ctx is canceled during the call, the handle stays valid, unless the client has another read hold of the lock, or
+// the network delays the canceled command for long.
 //
 // Errors:
 //
@@ -289,24 +281,13 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	return errors.Join(err, c.close(ctx))
 }
 
-// Close stops the client without releasing its holds. Renewal stops, so held locks expire with their leases.
-// Waiters get [ErrClosed], and the contexts of holds are canceled with that cause. If the client was created by
-// [Open], Close also closes its go-redis client. Further calls do nothing. Prefer [Client.Shutdown], which releases
-// the holds first.
+// Close stops the client without releasing its holds, which expire with their leases. Prefer [Client.Shutdown]. Waiters
+// get [ErrClosed], and the contexts of holds are canceled with that cause. The permits of a plain semaphore can leak if
+// a command for them is in flight. Close also closes the go-redis client of [Open]. Further calls do nothing.
 //
-// Close spends up to a second on the queues in Redis: it removes the client's waiters, and tries to pass the locks and
-// permits that it has just released to a live waiter. The permits of a plain semaphore leak if their acquisition or
-// release is still in flight after that.
-//
-// Close blocks until the client's goroutines have exited, for at most 2.1 s in all. If no sentinel is reachable, it can
-// take as long as the dial timeout instead. Goroutines outlive Close in three cases:
-//
-//   - The client was created by [New] and Redis is unresponsive. Commands in flight can't be interrupted. They
-//     end after the ReadTimeout of the go-redis client (5 s by default), and their results are ignored. Close
-//     logs a warning.
-//   - A connection is being opened. go-redis doesn't interrupt that, and a TLS handshake may take 15 s. On a
-//     cluster, the connection of a slow handshake then stays open for another 10 s.
-//   - A logger or an observer blocks. It keeps one goroutine alive until it returns.
+// Close blocks for at most 2.1 s, or for the dial timeout if no sentinel is reachable. Goroutines outlive it only while
+// a command of a client of [New] awaits its ReadTimeout, a connection is being opened (with TLS for up to 25 s), or a
+// logger or an observer blocks.
 func (c *Client) Close() error { return c.close(context.Background()) }
 
 // close is Close with waits that ctx can shorten.

@@ -2,17 +2,15 @@ package holdfast
 
 import "github.com/holdfast-go/holdfast/internal/errs"
 
-// ErrNotAcquired means that someone else holds the lock, or that too few permits are free. It also means that a
-// semaphore's number of permits isn't set, that a rate limiter or a quota has no room, or that a latch isn't open. It
-// never means that Redis failed. Wait longer, or leave the work to the holder. See [NotAcquiredError] for the details.
+// ErrNotAcquired means that a lock is busy, that too few permits are free or their number isn't set, that a limiter or
+// quota has no room, or that a latch isn't open. It never means that Redis failed. See [NotAcquiredError] for the
+// details.
 //
-// Do, [Guard] and [Client.Idempotent] pass on the error of their function. So their ErrNotAcquired can be about another
-// lock, which the function wanted after it had done a part of its work. To tell the two apart, compare
-// NotAcquiredError.Name, or let the function set a flag when it starts. The error of a call doesn't match an
-// ErrNotAcquired that is only the cause of its context, as in an errgroup.
+// Do, [Guard] and [Client.Idempotent] pass on the error of their function, so theirs can be about another lock. To
+// tell, compare NotAcquiredError.Name, or let the function set a flag when it starts.
 //
-// A quota's Acquire returns ErrNotAcquired if there is no room before the context's deadline, and fails at once if that
-// is certain in advance. That error also matches context.DeadlineExceeded, and has the time until there is room.
+// A quota's Acquire returns it as soon as it is certain that there is no room before the context's deadline. That error
+// also matches context.DeadlineExceeded.
 var ErrNotAcquired = errs.ErrNotAcquired
 
 // ErrDeadlock means that the call was chosen as the victim to break a deadlock. The caller should release its holds,
@@ -68,25 +66,16 @@ var ErrUncertain = errs.ErrUncertain
 var ErrReleaseFailed = errs.ErrReleaseFailed
 
 // ErrDenied means that the call was rejected, and that a retry won't help until the cause is gone. The error wraps the
-// cause:
+// cause, and its text has the remedy:
 //
-//   - A wrong password, or a TLS failure on either side. Fix the URL or the certificates as the text says.
-//   - A missing ACL permission, or a command that the server or a proxy has disabled. The text names it.
-//   - OOM: the server's memory is full. Releases, renewals and deletions still work. Add memory, or use a dedicated
-//     Redis for locks. Don't enable eviction, which can remove locks.
-//   - MOVED: the server is a node of a cluster. Use a redis+cluster:// URL or a cluster client. A cluster with only one
-//     shard also works with a redis:// URL. There, a client that has had a successful command treats MOVED as a
-//     failover, and retries.
-//   - READONLY: the server is a replica. Use the primary's address. This is ErrDenied only if none of the client's
-//     scripts has succeeded, and READONLY has lasted for the command timeout. The error also matches [ErrUnavailable].
-//   - No sentinel knows the master name. While any sentinel is unreachable, the error is ErrUnavailable instead,
-//     because that sentinel might know the name.
-//   - An error reply that Redis doesn't produce, such as "upstream failure", has persisted for several seconds. Check
-//     the proxy between the client and Redis.
+//   - A wrong password, a TLS failure, a missing ACL permission, or a disabled command.
+//   - Full memory. Releases and renewals still work. Don't enable eviction, which can remove locks.
+//   - The address of a cluster's node in a redis:// URL, or of a replica. The latter also matches [ErrUnavailable].
+//   - A master name that no sentinel knows.
+//   - An error of a proxy that has persisted for several seconds.
 //
 // Election.Run, Group.Serve, schedule.Run and the Watch methods return ErrDenied only if Redis rejects them from the
-// start. After a first success they keep retrying, because causes such as a password rotation or full memory are
-// temporary.
+// start. Later they keep retrying, because causes such as a password rotation are temporary.
 var ErrDenied = errs.ErrDenied
 
 // ErrNotReplicated means that too few replicas acknowledged a write in time. See [NotReplicatedError] and

@@ -133,20 +133,12 @@ func WithFairTimeout(d time.Duration) Option {
 }
 
 // WithCommandTimeout sets how long a call that doesn't wait for a lock or permit keeps retrying when Redis doesn't
-// reply. The default is 3 s. d must be between 1 ms and 1 minute.
+// reply. The default is 3 s. d must be between 1 ms and 1 minute. The client waits half of d for one reply, so set the
+// ReadTimeout of your own go-redis client to at most d/2.
 //
-// A command is retried when its connection breaks or the ReadTimeout of the go-redis client expires. It never takes
-// effect twice, however long a duplicate is delayed. The exceptions are the Allow and Pause methods of a quota; see
-// package rquota.
-//
-// In a burst of thousands of acquisitions or releases, commands queue in the client. While Redis keeps replying to
-// earlier commands, the time in that queue doesn't count toward d.
-//
-// Set ReadTimeout to at most d/2 to leave time for a retry. [Open] does that for you. The default of go-redis is 5 s.
-//
-// Under a CPU limit, calls can fail with [ErrUnavailable] although Redis is idle, because each step of a command waits
-// for its goroutine to run. Raise the CPU limit or d. Renewals have a longer timeout, half of the remaining lease. In a
-// simulation, a hold with the default lease survives when every step takes 0.7 s. A shorter lease tolerates less delay.
+// Time in the client's queue doesn't count while Redis keeps replying to earlier commands. Under a CPU limit, calls can
+// fail with [ErrUnavailable] although Redis is idle; raise that limit or d. Renewals have a longer timeout, half of the
+// remaining lease.
 func WithCommandTimeout(d time.Duration) Option {
 	if d < time.Millisecond || d > time.Minute {
 		return invalidOption("WithCommandTimeout(%v): the timeout must be between 1ms and 1m", d)

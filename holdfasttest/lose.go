@@ -18,8 +18,8 @@ import (
 // were any holders. When it returns, the holders' contexts are canceled with the cause holdfast.ErrLost. The lock or
 // the permits are free again, and a semaphore keeps its size.
 //
-// name may also be the full key in Redis. It must be for holders whose client was not created by [Server.Client], and
-// those notice only within a third of their lease.
+// name may also be the full key in Redis. For a client that [Server.Client] didn't create, pass the full key; its holders
+// notice only within a third of their lease.
 func (s *Server) Lose(ctx context.Context, name string) (bool, error) {
 	s.mu.Lock()
 	all, isDown := slices.Clone(s.clients), s.state == down
@@ -50,16 +50,24 @@ type namingClient struct {
 	name string
 }
 
-// resolveKey gives each client the name that it maps to key. It changes nothing if a client holds a lock whose name is key.
+// resolveKey gives each client the name that it maps to key, unless it holds a lock whose name is key.
 func (s *Server) resolveKey(ctx context.Context, clients []namingClient, key string) error {
-	isNamed := func(h holdfast.HeldLock) bool { return h.Name == key }
-	var exists bool
-	s.clock.withKeys(func() { exists = s.mini.Exists(key) || s.mini.Exists(permitsKey(key)) })
-	if !exists || slices.ContainsFunc(clients, func(c namingClient) bool { return slices.ContainsFunc(c.Holds(), isNamed) }) {
-		return nil
+	holdsByName := func(c namingClient) bool {
+		return slices.ContainsFunc(c.Holds(), func(h holdfast.HeldLock) bool { return h.Name == key })
 	}
+	var isLock, hasPermits bool
+	s.clock.withKeys(func() { isLock, hasPermits = s.mini.Type(key) == "hash", s.mini.Exists(permitsKey(key)) })
+	isName := slices.ContainsFunc(clients, holdsByName)
 	for i, c := range clients {
-		name, err := nameOf(ctx, c.Client, key)
+		var name string
+		var err error
+		switch {
+		case isLock && !holdsByName(c):
+			// Asking for each hold's key is slow. If key is a name too, only a prefix or a suffix is worth that.
+			name, err = nameOfLock(ctx, c.Client, key, func(name string) bool { return !isName || strings.Contains(key, name) })
+		case hasPermits && !isName:
+			name, err = nameOfSemaphore(ctx, c.Client, key)
+		}
 		if err != nil && !errors.Is(err, holdfast.ErrClosed) && !errors.Is(err, holdfast.ErrInvalid) { // those clients hold nothing
 			return err
 		}
@@ -68,13 +76,21 @@ func (s *Server) resolveKey(ctx context.Context, clients []namingClient, key str
 	return nil
 }
 
-// nameOf returns the name that c maps to key, or "". Only a lock's name is found if the mapper does more than add text.
-func nameOf(ctx context.Context, c *holdfast.Client, key string) (string, error) {
+// nameOfLock returns the name under which c holds the lock at key, or "". It tries only the names that are likely.
+func nameOfLock(ctx context.Context, c *holdfast.Client, key string, isLikely func(string) bool) (string, error) {
 	for _, h := range c.Holds() {
+		if !isLikely(h.Name) {
+			continue
+		}
 		if info, err := c.Inspect(ctx, h.Name); err != nil || info.Key == key {
 			return info.Name, err
 		}
 	}
+	return "", nil
+}
+
+// nameOfSemaphore returns the name that c maps to key, or "". It can't reverse a mapper that does more than add text.
+func nameOfSemaphore(ctx context.Context, c *holdfast.Client, key string) (string, error) {
 	for info, err := range c.Locks(listing.ForHolds(ctx), "*") {
 		if err != nil || info.Key == key {
 			return info.Name, err
@@ -104,12 +120,25 @@ func loseLock(ctx context.Context, clients []namingClient) (lost bool, err error
 	}
 	for _, l := range held {
 		released, err := l.ForceUnlock(ctx)
+		if err == nil && lost && !released {
+			err = noticeLoss(ctx, l)
+		}
 		if err != nil {
 			return lost, err
 		}
 		lost = lost || released
 	}
 	return lost, nil
+}
+
+// noticeLoss makes a client find out that another client's ForceUnlock has removed its readers too: its next acquire finds
+// them missing.
+func noticeLoss(ctx context.Context, l rlock.Locker) error {
+	err := l.Do(holdfast.WithOwner(ctx), func(context.Context) error { return nil }, holdfast.Wait(0))
+	if errors.Is(err, holdfast.ErrNotAcquired) { // a waiter has the lock by now
+		return nil
+	}
+	return err
 }
 
 // permitsSuffix ends the key of the sorted set that has the acquired permits of a semaphore, in Redisson's format.

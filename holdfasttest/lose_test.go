@@ -91,6 +91,15 @@ func TestLoseAcceptsTheFullKey(t *testing.T) {
 			}), holdfast.ErrLost)
 		}
 
+		byName, err := s.Client().RWLock("app:shared").Read().Lock(ctx)
+		require.NoError(t, err)
+		byKey, err := c.RWLock("shared").Read().Lock(ctx)
+		require.NoError(t, err)
+		_, err = s.Lose(ctx, "app:shared")
+		require.NoError(t, err)
+		require.ErrorIs(t, context.Cause(byName.Context()), holdfast.ErrLost)
+		require.ErrorIs(t, context.Cause(byKey.Context()), holdfast.ErrLost)
+
 		h, err := s.Client(holdfast.WithNameMapper(strings.ToLower)).Lock("Order").Lock(ctx)
 		require.NoError(t, err)
 		_, err = s.Lose(ctx, "order")

@@ -130,6 +130,8 @@ func Announce(s *core.Services, c report.Cycle, now int64) error {
 // On a cluster, the reports may be on a failed node. That must not stall the inspection of other nodes.
 const (
 	reportsTimeout = 250 * time.Millisecond // beyond the time of one reply
+	// reportsReserve leaves the default command timeout no more than that. A longer one is for a slow Redis, and the read gets it.
+	reportsReserve = 2250 * time.Millisecond
 	reportsBackoff = 10 * time.Second
 )
 
@@ -164,7 +166,7 @@ func (c *reportCache) complete(ctx context.Context, i *Info) {
 }
 
 func (c *reportCache) read(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, c.svc.Waits.LaterAttemptTime()+reportsTimeout)
+	ctx, cancel := context.WithTimeout(ctx, max(c.svc.Waits.LaterAttemptTime()+reportsTimeout, c.svc.CommandTimeout-reportsReserve))
 	defer cancel()
 	var all Waits
 	all, c.err = ReadWaits(ctx, c.svc)

@@ -56,30 +56,22 @@ const deniedLogInterval = 30 * time.Second
 const proclaimGrace = 500 * time.Millisecond
 
 // Run campaigns for leadership until ctx is canceled. It blocks until it is elected, calls lead, and steps down when
-// lead returns. The context passed to lead is canceled when ctx is canceled. If the term is lost, it is canceled before
-// anyone else can lead. lead should then return.
-//
-// What happens next depends on how the term ended:
+// lead returns. The context of lead is canceled with ctx or, if the term is lost, before anyone else can lead.
 //
 //   - If lead returns nil, Run lets other candidates go first and then campaigns again.
 //   - If lead returns an error, Run returns that error.
-//   - If the term was lost, for example because Redis was unreachable for a whole lease, Run logs the loss and
-//     campaigns again, whatever lead returned.
+//   - If the term was lost, Run logs that and campaigns again, whatever lead returned.
 //
-// Run always waits for lead to return, and keeps renewing the lease until then or until the client is closed. It keeps
-// retrying while Redis is unavailable. After it has led once or has found another leader, it also retries after
-// ErrDenied, and logs the error, because causes such as a password rotation or full memory are temporary.
-//
-// Client.Shutdown cancels the context of lead and waits up to the command timeout (3 s by default) for lead to return.
-// After that it leaves the term to expire. Other locks that lead holds are released immediately. For an orderly stop,
-// cancel ctx, wait for Run to return, and then call Shutdown.
+// Run always waits for lead to return, and retries while Redis is unavailable. For an orderly stop, cancel ctx, wait
+// for Run, and then call Client.Shutdown. That waits only one command timeout for lead, and releases lead's other locks
+// at once.
 //
 // Errors:
 //
 //   - The error of lead.
 //   - ErrInvalid if the name is invalid or its key holds other data.
 //   - ErrReentry if ctx derives from a term of this election.
-//   - ErrDenied if Redis rejects the campaign from the start.
+//   - ErrDenied if Redis rejects the campaign from the start. A later rejection is logged and retried.
 //   - ErrClosed, or the context's error.
 func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Term) error) (err error) {
 	defer func() { err = errs.NotDone(err) }()

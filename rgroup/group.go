@@ -44,21 +44,16 @@ type memberKey struct {
 
 func (g *Group) memberKey() memberKey { return memberKey{g.obj.Svc, g.Name()} }
 
-// Serve makes this client a member of the group, and blocks until ctx is canceled. For each shard that the member gets,
-// it calls fn on a new goroutine. The context of fn is canceled when the shard must move, when its lock is lost, and
-// when ctx is canceled. fn should then return. An error that it returns after the cancellation is only logged. Serve
-// returns after all calls of fn have returned.
+// Serve makes this client a member of the group, and blocks until ctx is canceled and all calls of fn have returned.
+// For each shard that the member gets, it calls fn on a new goroutine. The context of fn is canceled when the shard
+// must move, when its lock is lost, and with ctx.
 //
-// If fn returns nil before its context is canceled, it is called again after 250 ms. If it returns an error, panics or
-// calls runtime.Goexit, Serve logs the failure, releases the shard's lock and retries the shard. The other shards keep
-// running. The backoff is random, with an upper bound that doubles from 1 s to 30 s. It is reset after a call of fn
-// that has lasted a minute. A failing shard stays with its member, so cancel ctx if the fault lies with this process.
-// Set holdfast.WithLogger: nothing else reports failures.
+// If fn returns nil before that, it is called again after 250 ms. If it fails or panics, the shard is retried with a
+// backoff of 1 to 30 s, and the other shards keep running. Only the log shows that, so set holdfast.WithLogger. A
+// failing shard stays with its member, so cancel ctx if the fault lies with this process.
 //
-// shards may be empty, and duplicates are ignored. The limit is 10,000 shards and 1 MiB of names.
-//
-// Serve keeps retrying while Redis is unavailable. After it has joined the group, it also retries after ErrDenied, and
-// logs the error. Client.Shutdown stops Serve in the same way as [relection.Election.Run].
+// shards may be empty, and duplicates are ignored. The limit is 10,000 shards and 1 MiB of names. Outages and
+// Client.Shutdown affect Serve as they do [relection.Election.Run].
 //
 // Errors:
 //

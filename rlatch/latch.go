@@ -48,7 +48,7 @@ func NewLatch(s *core.Services, name string) *Latch {
 	o.SetOperations(latchScript, "a string that is not a count", l.openedKey)
 	if s.Runner.MayShard && strings.Contains(key, "{") {
 		cause, remedy := "a latch name cannot contain braces", "remove them"
-		if !strings.Contains(name, "{") {
+		if strings.Count(key, "{") > strings.Count(name, "{") {
 			cause = "a latch cannot have the client's prefix or name mapper, which puts braces into its key " + errs.Quote(key)
 			remedy = "get latches from a client whose prefix has no braces"
 		}

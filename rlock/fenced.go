@@ -10,24 +10,16 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// FencedLock is a reentrant lock whose holds have a fencing token. It is compatible with Redisson's
-// RFencedLock and uses the same keys. [Hold.Token] returns the token. Each token is larger than all
-// earlier tokens for the same name, even if the lock's key has expired or was deleted in between.
+// FencedLock is a reentrant lock whose holds have a fencing token, like Redisson's RFencedLock. [Hold.Token] is larger
+// than all earlier tokens for the same name, so a resource can reject the writes of an earlier holder; see module
+// fence.
 //
-// A lease alone can't protect a resource from a holder that has lost the lock without noticing. To be
-// safe, the resource must remember the largest token it has seen and reject smaller ones. See module
-// fence, and https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/ for background.
+// A re-entry keeps the current token, if one of the existing holds is fenced. Another kind of lock with the same name
+// excludes a FencedLock, but its holds have no token.
 //
-// A re-entry keeps the current token, provided that one of the existing holds is fenced. Redisson
-// differs: it increments the token at every re-entry, which invalidates the enclosing hold's token.
-// Another kind of lock with the same name excludes a FencedLock, but its holds have no token.
-//
-// The last token is stored in a separate key that never expires, unless the client has holdfast.WithTokenTTL. If Redis
-// loses its data, it loses that key too. Use holdfast.WithClockTokens so that tokens keep growing after a data loss, or
-// [FencedLock.RaiseToken] to recover.
-//
-// The largest token is 2^52 - 1. Lock and TryLock return ErrInvalid after that token has been issued,
-// or if the token key holds another kind of value.
+// The last token is in a key that never expires, unless the client has holdfast.WithTokenTTL. Use
+// holdfast.WithClockTokens so that tokens keep growing if Redis loses that key, or [FencedLock.RaiseToken] to recover.
+// After the token 2^52 - 1, Lock and TryLock return ErrInvalid.
 type FencedLock struct{ single }
 
 // NewFencedLock creates a FencedLock.

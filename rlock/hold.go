@@ -12,18 +12,13 @@ import (
 	"github.com/holdfast-go/holdfast/internal/slip"
 )
 
-// Hold is one acquisition of a lock. Re-entering the lock returns another Hold, and each must be
-// released separately.
+// Hold is one acquisition of a lock. Re-entering the lock returns another Hold, and each must be released separately.
 //
-// A Hold that is dropped without Unlock leaks: the lock stays held and renewed until the client is closed
-// or the process exits. The client logs where a leaked hold was acquired. It detects the leak at a
-// garbage collection that follows the first renewal (a third of the lease, 10 s by default).
+// A Hold that is dropped without Unlock stays held and renewed until the client is closed. After a garbage collection
+// the client logs where it was acquired, unless it has a fixed lease or an explicit owner, or its MultiLock or
+// QuorumLock is still referenced.
 //
 // The zero Hold is always held and has no name. A mock of [Locker] may return it; see also [NewFakeHold].
-//
-// No leak is logged for a hold with a fixed lease, which expires by itself, or for a hold of an explicit
-// owner, which can still unlock it. No leak is logged either while the hold's MultiLock or QuorumLock is
-// still referenced.
 type Hold struct{ impl hold.Impl }
 
 // FromContext returns the innermost hold from whose Context ctx derives, and reports whether there

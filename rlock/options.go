@@ -56,23 +56,16 @@ func Lease(d time.Duration) Option { return hold.Lease(d) }
 // in which the client last held it.
 func AtLeast(d time.Duration) Option { return hold.AtLeast(d) }
 
-// AtMost sets a maximum hold time, so that a holder that hangs can't keep the lock forever. Unlike with [Lease], the
-// lease is still renewed, so if the process dies, the lock is free within one lease, however long d is. AtMost works
-// for every kind of lock, and for expirable permits.
+// AtMost sets a maximum hold time, so that a holder that hangs can't keep a lock or an expirable permit forever. Unlike
+// with [Lease], the lease is still renewed, so a dead process loses the lock within one lease. Zero means no limit, and
+// any other d below a millisecond is ErrInvalid.
 //
-// When d has passed since the grant, the hold and its re-entries end. Their contexts, and all contexts that derive from
-// them, are canceled with ErrHeldTooLong, which matches ErrLost. One safety margin later (1% of the client's lease or
-// of a shorter fixed lease, 300 ms by default) the lock is released, whether or not the holder has returned. It is
-// released earlier only if the client shuts down, or if the holder calls Hold.Unlock, which then returns
-// ErrHeldTooLong.
+// When d has passed since the grant, the contexts of the hold and its re-entries are canceled with ErrHeldTooLong,
+// which matches ErrLost. 1% of the lease later the lock is released, whether or not the holder has returned. Use a
+// fencing token if a holder that ignores its context could do harm.
 //
-// Other holds are not affected, such as other readers, a hold that this hold re-entered, or holds of other locks
-// that were acquired inside it. A minimum hold time (see [AtLeast]) still applies. Extend doesn't move the limit,
-// and Detach returns ErrInvalid. For a MultiLock or QuorumLock, d starts when the whole lock is acquired.
-//
-// A holder that ignores its context continues without the lock. Use a fencing token if its writes could do harm.
-//
-// A d of zero means no limit. For any other d below a millisecond, the call returns ErrInvalid.
+// [AtLeast] still applies. Extend doesn't move the limit, and Detach returns ErrInvalid. For a MultiLock or QuorumLock,
+// d starts when the whole lock is acquired.
 func AtMost(d time.Duration) Option { return hold.AtMost(d) }
 
 // MayStay is like the option [AtLeast], except that Unlock frees the lock immediately unless

@@ -14,18 +14,9 @@ const (
 // Day returns a limit of n for each calendar day in loc, which must not be nil. The usage is reset at local midnight,
 // so a day can have 23 or 25 hours. The other arguments are as for [Rate].
 //
-// Changing the zone or the billing date (see [Limit.From]) doesn't clear the usage, and never moves its reset before
-// the time that the last Allow reported. The usage is reset when the period that contains its first call has ended in
-// both the old and the new calendar.
-//
-// For example, a customer is billed from the 1st, and makes the month's first call on 10 March. If the billing date
-// changes to the 20th, the reset stays on 1 April, and the next reset is on 20 April. If the date changes to the 5th,
-// the reset moves to 5 April. That is so even if the change is made on 3 April, as long as there has been no call in
-// April.
-//
-// Such a change can create a short period, which still gets the whole limit. So a customer who may choose the zone or
-// the billing date can use up to twice the limit on average. [State.Reset] shows the time until the reset, and
-// [Quota.Reset] clears the usage at once.
+// Changing the zone or the billing date (see [Limit.From]) doesn't clear the usage. It is reset when the period that
+// contains its first call has ended in both the old and the new calendar. That can create a short period with the whole
+// limit, so a customer who may choose the zone or date can use up to twice the limit on average.
 func Day(name string, n int64, loc *time.Location) Limit {
 	return Limit{name: strings.Clone(name), kind: day, n: n, burst: n, period: longestDay, loc: loc}
 }

@@ -16,23 +16,12 @@ var _ gocron.Elector = (*relection.Election)(nil)
 // prefix separates a job's lock from a lock of the same name that the job itself acquires.
 const prefix = "gocron:"
 
-// NewLocker returns a locker for gocron.WithDistributedLocker. Each run of a job then happens in only
-// one scheduler. The lock's name is "gocron:" followed by the job's name, so name each job with
-// gocron.WithName. Give its expression a time zone; see the package comment. If failed or missed runs must be retried,
-// use [Run] instead of gocron.
+// NewLocker returns a locker for gocron.WithDistributedLocker, so that each run of a job happens in only one scheduler.
+// The lock's name is "gocron:" followed by the job's name, so name each job with gocron.WithName. Read the package
+// comment on time zones and LimitModeWait. If the job must stop when its lock is lost, use [Once] instead.
 //
-// Don't combine it with gocron.LimitModeWait unless [AtLeast] exceeds the longest wait in the queue. gocron takes the
-// lock only when it dequeues a job, so a job that has waited longer runs a second time. Use gocron.LimitModeReschedule.
-//
-// gocron can't notify a running job that its lock was lost. The loss is logged when the job ends.
-// If the job must stop instead, use [Once].
-//
-// The locker's Lock method doesn't wait for other processes. If its context is canceled, it returns
-// without the lock. gocron passes its errors to gocron.AfterLockError:
-//   - holdfast.ErrNotAcquired if the job is running elsewhere or ran recently (see [AtLeast]).
-//   - holdfast.ErrUnavailable if Redis didn't reply within the command timeout (3 s by default,
-//     see holdfast.WithCommandTimeout).
-//   - Any other error of rlock.Locker.TryLock.
+// The locker doesn't wait for other processes. gocron.AfterLockError gets the errors of rlock.Locker.TryLock, such as
+// holdfast.ErrNotAcquired if the job is running elsewhere or ran recently (see [AtLeast]).
 func NewLocker(client *holdfast.Client, opts ...Option) gocron.Locker {
 	return locker{newRunner(client, opts)}
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -83,8 +84,9 @@ func (c *lsCmd) Run(p *program) error {
 				unreadable++
 				firstErr = cmp.Or(firstErr, err)
 				continue
-			case err != nil:
-				return err
+			case err != nil: // the names of the primaries that work still help
+				slices.SortFunc(shown, c.compare)
+				return errors.Join(err, c.write(p, shown))
 			}
 			matched, reportsErr = matched+1, cmp.Or(reportsErr, info.ReportsErr)
 			if c.lacksAge(info) {

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
@@ -79,10 +78,8 @@ func (c *runCmd) Run(p *program) error {
 	switch {
 	case err != nil && c.Quiet && codeOf(err) == exitBusy:
 		return nil
-	case errs.MentionsTimeout(err):
-		return fmt.Errorf("%w; if holdfast doctor finds Redis only slow, set a longer read_timeout in the URL, such as ?read_timeout=10s", err)
 	case err != nil:
-		return err
+		return adviseOnTimeout(err)
 	}
 	usual, _ := holdfast.HoldOf(hold.Context(), p.readingsOf(c.Name).usual)
 	cmd.Env = p.env.with(map[string]string{

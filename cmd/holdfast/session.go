@@ -35,7 +35,7 @@ func (p *program) withClient(f func(*session) error, opts ...holdfast.Option) er
 	client, err := p.open(append(opts, p.allowForSlowRedis(ctx, how))...)
 	if err == nil {
 		defer client.Close()
-		err = f(&session{ctx: ctx, client: client})
+		err = adviseOnTimeout(f(&session{ctx: ctx, client: client}))
 	}
 	sig := finish()
 	if sig != nil && (err == nil || errors.Is(err, context.Canceled)) {

@@ -2,10 +2,12 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/dial"
+	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
 const (
@@ -13,6 +15,8 @@ const (
 	usualTimeout, longestTimeout = 3 * time.Second, time.Minute
 	// repliesPerCommand covers a new connection, the load of a script, and the command itself.
 	repliesPerCommand = 10
+	// unmeasuredReadTimeout limits a read_timeout that no slow reply justifies, so that a renewal can still be retried.
+	unmeasuredReadTimeout = 10 * time.Second
 )
 
 // patience says how far a command adapts to a slow Redis.
@@ -41,6 +45,12 @@ func (p *program) allowForSlowRedis(ctx context.Context, how patience) holdfast.
 	}
 	reply := dial.TimeReply(ctx, p.redisURL())
 	needed := min(repliesPerCommand*reply, allowed)
+	if u.Topology == dial.Sentinel { // a sentinel takes as many replies again
+		needed = min(2*needed, allowed)
+	}
+	if u.Topology == dial.Cluster && needed <= usualTimeout { // the slow node may be another than the one that has replied
+		return timeoutOption(2 * min(u.Options.ReadTimeout, unmeasuredReadTimeout))
+	}
 	if needed <= usualTimeout {
 		return nil
 	}
@@ -52,4 +62,16 @@ func (p *program) allowForSlowRedis(ctx context.Context, how patience) holdfast.
 			reply, 2*reply, needed.Round(time.Second))
 	}
 	return holdfast.WithCommandTimeout(needed)
+}
+
+func timeoutOption(d time.Duration) holdfast.Option {
+	return holdfast.WithCommandTimeout(max(d, usualTimeout))
+}
+
+// adviseOnTimeout adds to the error of a timeout what to do if Redis is only slow.
+func adviseOnTimeout(err error) error {
+	if !errs.MentionsTimeout(err) {
+		return err
+	}
+	return fmt.Errorf("%w; if holdfast doctor finds Redis only slow, set a longer read_timeout in the URL, such as ?read_timeout=10s", err)
 }

@@ -53,6 +53,9 @@ func blame(err error) Check {
 	}
 	reply, isReply := errors.AsType[redis.Error](err)
 	if !isReply {
+		if strings.Contains(err.Error(), " READONLY ") { // a slow replica's reply to an earlier attempt
+			return fail(Topology, usePrimary)
+		}
 		if containsAny(err.Error(), "TLS", "tls: ", "x509: ") && errors.Is(err, errs.ErrDenied) {
 			return fail(TLS, "check the scheme (redis:// or rediss://), the port and the certificates; name a private authority with ?tls_ca_file=")
 		}

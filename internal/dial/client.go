@@ -111,7 +111,7 @@ func SentinelOptions(u *URL) (all []redis.Options, err error) {
 
 // TimeReply is transport.TimeReply for a URL. It returns 0 if the URL is invalid.
 func TimeReply(ctx context.Context, url string) time.Duration {
-	rdb, err := NewClient(url, Defaults{ReadTimeout: time.Second, Private: true}) // so that only the URL can raise the limit
+	rdb, err := NewClient(url, Defaults{ReadTimeout: transport.LeastReplyTime, Private: true}) // so that only the URL can raise the limit
 	if err != nil {
 		return 0
 	}

@@ -235,9 +235,9 @@ func (u *URL) check() error {
 		return invalid("has TLS parameters, but a scheme without TLS: write rediss://, rediss+sentinel:// or rediss+cluster://")
 	case u.Topology == Sentinel && o.MasterName == "":
 		return invalid("for sentinel names no master: append ?master=<name>")
-	case ignored(o.Username, o.Password):
+	case ignored(o.Username, o.Password) && !o.AuthEmptyPassword:
 		return invalid("has a user but no password: write user:password@host, or :password@host for the default user")
-	case ignored(o.SentinelUsername, o.SentinelPassword):
+	case ignored(o.SentinelUsername, o.SentinelPassword) && !o.SentinelAuthEmptyPassword:
 		return invalid("has sentinel_username but no sentinel_password: set both")
 	}
 	return nil

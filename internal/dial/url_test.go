@@ -173,6 +173,11 @@ func TestEveryParameterOfGoRedisIsKnown(t *testing.T) {
 	}
 }
 
+func TestUserWithAnEmptyPassword(t *testing.T) {
+	require.True(t, mustParse(t, "redis://app@h:1?auth_empty_password=true").Options.AuthEmptyPassword)
+	require.True(t, mustParse(t, topologies[2]+"sentinel_username=app&sentinel_auth_empty_password=true").Options.SentinelAuthEmptyPassword)
+}
+
 // Whatever both parsers accept sets the same fields.
 func TestParametersMatchGoRedis(t *testing.T) {
 	compared := make(map[string]bool)

@@ -79,7 +79,8 @@ func (e *NotAcquiredError) describe() string {
 	case hasClient:
 		return fmt.Sprintf("%s is held by %s for up to %v, unless its lease is renewed", prefix, client, e.Remaining)
 	}
-	return fmt.Sprintf("%s is held for up to %v, unless its lease is renewed", prefix, e.Remaining)
+	// Without a holder the lock may be free, and kept for a waiter. The time is then no lease.
+	return fmt.Sprintf("%s is busy; another attempt may succeed in %v", prefix, e.Remaining)
 }
 
 // Is reports whether target is ErrNotAcquired.

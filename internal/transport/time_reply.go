@@ -9,17 +9,23 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// leastReplyTime is the least time that TimeReply waits for a connection, and then for the reply.
-const leastReplyTime = 2500 * time.Millisecond
+// LeastReplyTime is the least time that TimeReply waits for a connection, and then for the reply.
+const LeastReplyTime = 2500 * time.Millisecond
 
-// TimeReply returns how long a server of rdb takes for one reply, or 0 if none comes within the read timeout or leastReplyTime.
+// sentinelReplies is about how many replies a failover client needs to learn the primary from a sentinel that is new to it.
+const sentinelReplies = 6
+
+// TimeReply returns how long a server of rdb takes for one reply, or 0 if none comes within the read timeout or LeastReplyTime.
 // It tells a slow server from one that hangs: go-redis needs several replies for a new connection, and a timeout doesn't show
 // how many it got. node is the address of a cluster's node. If it is empty, the client's own addresses are asked.
 //
 // The connection is a new one, and carries no credentials. Any reply counts, also NOAUTH.
 func TimeReply(ctx context.Context, rdb redis.UniversalClient, node string) time.Duration {
 	var o redis.Options
-	addrs := []string{node}
+	addrs, dialReplies := []string{node}, 1
+	if IsFailover(rdb) {
+		dialReplies = sentinelReplies
+	}
 	switch c := Unwrap(rdb).(type) {
 	case *redis.Client:
 		o, addrs = *c.Options(), []string{c.Options().Addr}
@@ -40,7 +46,7 @@ func TimeReply(ctx context.Context, rdb redis.UniversalClient, node string) time
 	times := make(chan time.Duration, len(addrs))
 	for _, addr := range addrs {
 		go func() {
-			times <- timeHello(ctx, max(o.ReadTimeout, leastReplyTime), func(ctx context.Context) (net.Conn, error) { return o.Dialer(ctx, o.Network, addr) })
+			times <- timeHello(ctx, max(o.ReadTimeout, LeastReplyTime), dialReplies, func(ctx context.Context) (net.Conn, error) { return o.Dialer(ctx, o.Network, addr) })
 		}()
 	}
 	var first time.Duration
@@ -53,11 +59,12 @@ func TimeReply(ctx context.Context, rdb redis.UniversalClient, node string) time
 	return first
 }
 
-// timeHello returns how long the reply to HELLO takes on a new connection, or 0 if there is none.
-func timeHello(ctx context.Context, limit time.Duration, dial func(context.Context) (net.Conn, error)) time.Duration {
+// timeHello returns how long the reply to HELLO takes on a new connection, or 0 if there is none. If dialing takes
+// several replies of a sentinel, and those are slower, it returns their time.
+func timeHello(ctx context.Context, limit time.Duration, dialReplies int, dial func(context.Context) (net.Conn, error)) time.Duration {
 	ctx, cancel := context.WithCancel(ctx) // a TLS handshake would outlast a deadline
 	defer cancel()
-	timer := time.AfterFunc(limit, cancel)
+	began, timer := time.Now(), time.AfterFunc(limit*time.Duration(dialReplies), cancel)
 	defer timer.Stop()
 	conn, err := dial(ctx)
 	if err != nil {
@@ -71,6 +78,9 @@ func timeHello(ctx context.Context, limit time.Duration, dial func(context.Conte
 	}
 	if _, err := conn.Read(make([]byte, 1)); err != nil {
 		return 0
+	}
+	if dialReplies > 1 {
+		return max(time.Since(start), start.Sub(began)/time.Duration(dialReplies))
 	}
 	return max(time.Since(start), 1)
 }
