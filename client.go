@@ -91,8 +91,8 @@ type Client struct {
 //   - DialerRetries: 1. DialTimeout: 3 s, but 15 s with TLS on a single server or under Sentinel. For a cluster with
 //     TLS, prefer a client from [Dial].
 //   - TLSConfig, also if your own Dialer does the handshake.
-//   - On a cluster, an ACL user without cluster|shards. Otherwise go-redis refuses a primary for two node timeouts
-//     after a stall, which can cost holds.
+//   - On a cluster, an ACL user without cluster|shards, unless rdb is from Dial. Otherwise go-redis refuses a primary
+//     for two node timeouts after a stall, which can cost holds.
 //   - Hooks that wait for the next hook, and don't retry. A retry makes errors less exact, and can charge a quota's
 //     Allow twice.
 //   - For a password that expires, a CredentialsProviderContext that returns a cached token, as in the example.

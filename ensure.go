@@ -20,9 +20,9 @@ import (
 // Concurrent calls with the same client, name and type are combined, as with singleflight. So the name must identify
 // the value, and callers must not modify the value.
 //
-// Canceling ctx or reaching [Wait] ends the wait, but not the creation; limit that with [AtMost]. So load and create
-// may outlive the call. They must not capture memory that is reused, such as the strings of a fiber request, and ctx
-// must not be pooled, as a *gin.Context is.
+// [Wait] limits only the wait for another caller's creation. Canceling ctx ends the call, but not the creation; limit
+// that with [AtMost]. So load and create may outlive the call. They must not capture memory that is reused, such as the
+// strings of a fiber request, and ctx must not be pooled, as a *gin.Context is.
 //
 // Errors:
 //

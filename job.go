@@ -38,8 +38,8 @@ type Job struct {
 // failing or overdue.
 //
 // The context of Func is canceled with ctx, at Shutdown, and when the lock is lost. Func must then return an error
-// unless its work is done. To give a run more than the command timeout, cancel ctx and wait for RunJob before you call
-// Shutdown.
+// unless its work is done. Shutdown waits for one command timeout. To give a run more time to stop, cancel ctx and wait
+// for RunJob first.
 //
 // A run that returns an error, panics or reaches AtMost is logged, and retried with a backoff from 1 s to 5 minutes
 // until the next due time. If its process stops, another takes over at once, and if it dies, after a lease. So a run is

@@ -53,8 +53,9 @@ const (
 // Keep has passed or Redis has lost its data. Where that is unacceptable, also record the key in the handler's
 // transaction.
 //
-// The handler's context is canceled if the lock is lost or the holdfast client shuts down, but not when the HTTP client
-// disconnects. The response is buffered, so the handler can't flush, hijack or send a 1xx status.
+// The handler's context keeps the request's deadline. It is canceled if the lock is lost or the holdfast client shuts
+// down, but not when the HTTP client disconnects. The response is buffered, so the handler can't flush, hijack or send
+// a 1xx status.
 //
 // Following [The Idempotency-Key HTTP Header Field], a request gets:
 //
@@ -66,7 +67,7 @@ const (
 //     JSON.
 //   - 500 for a retry if outer middleware may have consumed the body: it is shorter than its Content-Length, or empty
 //     and of unknown length. Restore the body there. A partly read chunked body isn't detected.
-//   - 503 while Redis fails, or if the handler returns no response after its context has ended.
+//   - 503 if Redis fails before the handler runs, or if the handler returns no response after its context has ended.
 //
 // Idempotency returns ErrInvalid if client is nil or the configuration is invalid.
 //

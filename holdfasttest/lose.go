@@ -101,34 +101,51 @@ func nameOfSemaphore(ctx context.Context, c *holdfast.Client, key string) (strin
 
 // loseLock ends the holds that clients have of a lock.
 func loseLock(ctx context.Context, clients []namingClient) (lost bool, err error) {
-	var held []rlock.Locker // collect them first, before a waiter acquires the lock
+	holders := make(map[string][]rlock.Locker) // by key; collect them first, before a waiter acquires the lock
 	for _, c := range clients {
-		name := c.name
-		for _, h := range c.Holds() {
-			switch {
-			case h.Name != name:
-			case h.Kind == "fair":
-				held = append(held, c.FairLock(name))
-			case h.Kind == "read":
-				held = append(held, c.RWLock(name).Read())
-			case h.Kind == "write":
-				held = append(held, c.RWLock(name).Write())
-			default:
-				held = append(held, c.Lock(name))
+		l := c.heldLock()
+		if l == nil {
+			continue
+		}
+		info, err := c.Inspect(ctx, c.name)
+		if err != nil {
+			return false, err
+		}
+		holders[info.Key] = append(holders[info.Key], l)
+	}
+	for _, locks := range holders {
+		forced := false // a second ForceUnlock could remove the next holder
+		for _, l := range locks {
+			if forced {
+				err = noticeLoss(ctx, l)
+			} else {
+				forced, err = l.ForceUnlock(ctx)
+			}
+			if lost = lost || forced; err != nil {
+				return lost, err
 			}
 		}
 	}
-	for _, l := range held {
-		released, err := l.ForceUnlock(ctx)
-		if err == nil && lost && !released {
-			err = noticeLoss(ctx, l)
-		}
-		if err != nil {
-			return lost, err
-		}
-		lost = lost || released
-	}
 	return lost, nil
+}
+
+// heldLock returns the lock that c holds under its name, or nil. A write lock stands for the reads inside it too.
+func (c namingClient) heldLock() rlock.Locker {
+	var read rlock.Locker
+	for _, h := range c.Holds() {
+		switch {
+		case h.Name != c.name:
+		case h.Kind == "read":
+			read = c.RWLock(c.name).Read()
+		case h.Kind == "write":
+			return c.RWLock(c.name).Write()
+		case h.Kind == "fair":
+			return c.FairLock(c.name)
+		default:
+			return c.Lock(c.name)
+		}
+	}
+	return read
 }
 
 // noticeLoss makes a client find out that another client's ForceUnlock has removed its readers too: its next acquire finds

@@ -107,3 +107,29 @@ func TestLoseAcceptsTheFullKey(t *testing.T) {
 		require.ErrorIs(t, context.Cause(h.Context()), holdfast.ErrLost)
 	})
 }
+
+func TestLoseEndsEveryHoldAndSparesTheNextHolder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, s := t.Context(), NewServer(t)
+		lock := s.Client().RWLock("stock")
+		write, err := lock.Write().Lock(ctx)
+		require.NoError(t, err)
+		read, err := lock.Read().Lock(write.Context())
+		require.NoError(t, err)
+		next := make(chan *rlock.Hold)
+		go func() {
+			h, _ := s.Client().RWLock("stock").Read().Lock(ctx) // a failure sends nil
+			next <- h
+		}()
+		synctest.Wait()
+
+		lost, err := s.Lose(ctx, "stock")
+		require.NoError(t, err)
+		require.True(t, lost)
+		require.ErrorIs(t, context.Cause(write.Context()), holdfast.ErrLost)
+		require.ErrorIs(t, context.Cause(read.Context()), holdfast.ErrLost)
+		h := <-next
+		require.NotNil(t, h)
+		require.NoError(t, h.Unlock(ctx))
+	})
+}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -94,10 +95,12 @@ func (w *walk) run(pattern string) error {
 func (w *walk) scan(node script.Node, p pass) error {
 	var cursor uint64
 	for {
+		start := time.Now()
 		got, err := core.Query(w.ctx, w.svc, func(ctx context.Context) (script.Page, error) { return node.Scan(ctx, cursor, p.pattern, w.count) })
 		if err != nil {
 			return err
 		}
+		w.reports.replyTime = time.Since(start)
 		if err := w.read(node, p.mainKeys(got.Keys), p.jobKeys(got.Keys)); err != nil {
 			return err
 		}

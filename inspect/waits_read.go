@@ -130,14 +130,14 @@ func Announce(s *core.Services, c report.Cycle, now int64) error {
 // On a cluster, the reports may be on a failed node. That must not stall the inspection of other nodes.
 const (
 	reportsTimeout = 250 * time.Millisecond // beyond the time of one reply
-	// reportsReserve leaves the default command timeout no more than that. A longer one is for a slow Redis, and the read gets it.
-	reportsReserve = 2250 * time.Millisecond
+	reportsReplies = 6                      // for a new connection and the load of the script
 	reportsBackoff = 10 * time.Second
 )
 
 // reportCache shares one read of the reports among the snapshots of an iteration.
 type reportCache struct {
 	svc        *core.Services
+	replyTime  time.Duration // of the caller's last command that the client's round trip doesn't include
 	validUntil time.Time
 	byKey      map[string]*reported
 	err        error
@@ -166,7 +166,8 @@ func (c *reportCache) complete(ctx context.Context, i *Info) {
 }
 
 func (c *reportCache) read(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, max(c.svc.Waits.LaterAttemptTime()+reportsTimeout, c.svc.CommandTimeout-reportsReserve))
+	reply := max(c.replyTime, c.svc.Runner.RoundTrip())
+	ctx, cancel := context.WithTimeout(ctx, c.svc.Waits.LaterAttemptTime()+reportsTimeout+reportsReplies*reply)
 	defer cancel()
 	var all Waits
 	all, c.err = ReadWaits(ctx, c.svc)

@@ -35,7 +35,7 @@
 // follow these rules, which may change between releases:
 //
 //   - Clients take turns, however many callers each has. Each client serves its own callers in order.
-//   - In the last quarter of its context's time, a caller is passed over while others wait, also by a FairLock. So
+//   - In the last quarter of its context's time, a caller may be passed over while others wait, also by a FairLock. So
 //     choose a deadline of at least 4 × (hold time + 3 round trips), or use [Wait] and a context without a deadline.
 //   - A call that doesn't wait can overtake the waiters of other clients.
 //   - Spin locks and Redisson ignore the queue, so the waiters of a spin lock can starve.

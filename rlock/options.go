@@ -50,7 +50,8 @@ func Lease(d time.Duration) Option { return hold.Lease(d) }
 //
 // Use it for a scheduled job, which a late process would otherwise run again. Set d above the clock skew, plus any
 // delay in starting the job, plus the command timeout (3 s by default). Keep d below the interval between runs, or the
-// next run is skipped. With a shorter d, an attempt that is delayed beyond d can keep the lock taken for a lease.
+// next run is skipped. If d is below the command timeout, an attempt that is delayed beyond d can keep the lock taken
+// for a lease.
 //
 // For a MultiLock or QuorumLock, d starts when the whole lock is acquired. A read-write lock stays reserved in the mode
 // in which the client last held it.

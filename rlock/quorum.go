@@ -27,12 +27,14 @@ import (
 // It requires that:
 //
 //   - The servers share no replication, machine or disk. Quorum can't detect two addresses for one server.
-//   - A server that has lost data, as in a restart with appendfsync everysec, stays offline for a whole lease.
+//   - A server that has lost data, as in a restart with appendfsync everysec, stays offline for the longest lease in
+//     use.
 //   - No server's clock jumps.
 //
 // Each member has a tenth of the lease to reply, but 50 to 500 ms. Waiting callers are served in order, unless a member
 // is a read lock, a MultiLock, a QuorumLock or your own Locker. The hold is lost as soon as fewer than a majority of
-// the members are held. [Hold.Unlock] doesn't call the members' Locker.Unlock methods.
+// the members are held. It never regains a member, so a rolling restart ends it. [Hold.Unlock] doesn't call the
+// members' Locker.Unlock methods.
 //
 // Calls without [Wait] don't queue, and can split the vote. They retry that for up to the command timeout. With many of
 // them, a server down and round trips above 100 ms, all can get ErrNotAcquired. Wait avoids that, but for a job with

@@ -14,7 +14,8 @@
 //	any       1,15 or 9-17      a list or a range; 23-1 and SAT-SUN wrap around
 //	any       */5 or 10-40/15   steps; they restart with their field, so */45 means minutes 0 and 45
 //	day       L or L-2          the last day of the month, or two days before it
-//	day       1W or LW          the day from Monday to Friday that is nearest to the 1st, or the month's last
+//	day       1W                the day from Monday to Friday that is nearest to the 1st, even if it is a holiday
+//	day       LW                the month's last day from Monday to Friday
 //	month     1-12 or JAN-DEC   names ignore case
 //	weekday   0-7 or SUN-SAT    0 and 7 are Sunday; a step without an end, such as 1/2, stops at Saturday
 //	weekday   MON#1 or FRIL     the first Monday or the last Friday of the month
@@ -24,8 +25,8 @@
 // of 90 s since 1970; the interval is at least 1 s, and its largest unit is h.
 //
 // Write weekdays as names, because 6 is Saturday here and Friday in Quartz. If Spring, Quartz, AWS or cron would read
-// an expression differently, or it is a likely mistake, Run logs a warning with the next due times, or refuses it.
-// Either text suggests what to write.
+// an expression differently, or it is a likely mistake, Run logs a warning with the next due times, or refuses it. If
+// it can, the warning suggests an expression for the same_times, and one for the other_times.
 //
 // # Time zones
 //

@@ -98,7 +98,7 @@ long_liveness() {
 }
 
 part_load() {
-  step "load" "${simulate[@]}" ${RUN:+-v -run "^TestLoad\$/$RUN"} ./integration/simulation/load -large-fleets="${LARGE_FLEETS:-false}"
+  step "load" "${simulate[@]}" -v ${RUN:+-run "^TestLoad\$/$RUN"} ./integration/simulation/load -large-fleets="${LARGE_FLEETS:-false}"
 }
 
 long_load() { LARGE_FLEETS=true part_load; }

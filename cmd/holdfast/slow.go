@@ -48,24 +48,23 @@ func (p *program) allowForSlowRedis(ctx context.Context, how patience) holdfast.
 	if u.Topology == dial.Sentinel { // a sentinel takes as many replies again
 		needed = min(2*needed, allowed)
 	}
-	if u.Topology == dial.Cluster && needed <= usualTimeout { // the slow node may be another than the one that has replied
-		return timeoutOption(2 * min(u.Options.ReadTimeout, unmeasuredReadTimeout))
+	isSlow := needed > usualTimeout
+	if u.Topology == dial.Cluster { // the slowest node may be another than the one that has replied
+		needed = max(needed, 2*min(u.Options.ReadTimeout, unmeasuredReadTimeout))
 	}
 	if needed <= usualTimeout {
 		return nil
 	}
 	switch reply = reply.Round(time.Millisecond); {
-	case how == asNeeded:
+	case how == asNeeded && isSlow:
 		p.warnf("Redis is slow: a reply takes %v", reply)
 	case p.diagnoses && 2*reply >= usualTimeout:
 		p.warnf("a reply takes %v, so locks work only in a service whose WithCommandTimeout is well above %v; the checks assume %v",
 			reply, 2*reply, needed.Round(time.Second))
+	case p.diagnoses:
+		p.warnf("because of read_timeout, the checks assume WithCommandTimeout(%v)", needed.Round(time.Second))
 	}
 	return holdfast.WithCommandTimeout(needed)
-}
-
-func timeoutOption(d time.Duration) holdfast.Option {
-	return holdfast.WithCommandTimeout(max(d, usualTimeout))
 }
 
 // adviseOnTimeout adds to the error of a timeout what to do if Redis is only slow.

@@ -18,6 +18,8 @@ const (
 	repliesPerStep = 10
 	// roundTrips is how many commands are timed, unless that takes longer than the command timeout.
 	roundTrips = 9
+	// alwaysSlow is the time of a reply that is slow however long the command timeout is.
+	alwaysSlow = 300 * time.Millisecond
 	// slowAdvice is for replies that are slow, for whatever reason.
 	slowAdvice = "look for slow commands with SLOWLOG GET and check the CPU of Redis; if it is only far away, raise WithCommandTimeout"
 )
@@ -27,8 +29,10 @@ func (c checkup) timeout() time.Duration {
 	return max(c.svc.CommandTimeout, repliesPerStep*c.slowReply)
 }
 
-// isSlow reports whether a reply takes a thirtieth of the command timeout, which is 100 ms by default.
-func isSlow(reply, commandTimeout time.Duration) bool { return reply > commandTimeout/30 }
+// isSlow reports whether a reply takes a thirtieth of the command timeout, which is 100 ms by default, or alwaysSlow.
+func isSlow(reply, commandTimeout time.Duration) bool {
+	return reply > min(commandTimeout/30, alwaysSlow)
+}
 
 // runPatiently is run, but doesn't take a slow server for one that hangs.
 func (c checkup) runPatiently(ctx context.Context) ([]Check, error) {

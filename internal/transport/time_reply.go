@@ -22,9 +22,9 @@ const sentinelReplies = 6
 // The connection is a new one, and carries no credentials. Any reply counts, also NOAUTH.
 func TimeReply(ctx context.Context, rdb redis.UniversalClient, node string) time.Duration {
 	var o redis.Options
-	addrs, dialReplies := []string{node}, 1
+	addrs, measure := []string{node}, timeHello
 	if IsFailover(rdb) {
-		dialReplies = sentinelReplies
+		measure = timeSentinelAndPrimary
 	}
 	switch c := Unwrap(rdb).(type) {
 	case *redis.Client:
@@ -46,7 +46,7 @@ func TimeReply(ctx context.Context, rdb redis.UniversalClient, node string) time
 	times := make(chan time.Duration, len(addrs))
 	for _, addr := range addrs {
 		go func() {
-			times <- timeHello(ctx, max(o.ReadTimeout, LeastReplyTime), dialReplies, func(ctx context.Context) (net.Conn, error) { return o.Dialer(ctx, o.Network, addr) })
+			times <- measure(ctx, max(o.ReadTimeout, LeastReplyTime), func(ctx context.Context) (net.Conn, error) { return o.Dialer(ctx, o.Network, addr) })
 		}()
 	}
 	var first time.Duration
@@ -59,28 +59,55 @@ func TimeReply(ctx context.Context, rdb redis.UniversalClient, node string) time
 	return first
 }
 
-// timeHello returns how long the reply to HELLO takes on a new connection, or 0 if there is none. If dialing takes
-// several replies of a sentinel, and those are slower, it returns their time.
-func timeHello(ctx context.Context, limit time.Duration, dialReplies int, dial func(context.Context) (net.Conn, error)) time.Duration {
-	ctx, cancel := context.WithCancel(ctx) // a TLS handshake would outlast a deadline
+// dialFunc opens a connection to one server.
+type dialFunc func(context.Context) (net.Conn, error)
+
+// within is dial with a limit, which a TLS handshake would outlast if it were a deadline.
+func (dial dialFunc) within(ctx context.Context, limit time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	began, timer := time.Now(), time.AfterFunc(limit*time.Duration(dialReplies), cancel)
-	defer timer.Stop()
-	conn, err := dial(ctx)
+	defer time.AfterFunc(limit, cancel).Stop()
+	return dial(ctx)
+}
+
+// timeHello returns how long the reply to HELLO takes on a new connection, or 0 if there is none.
+func timeHello(ctx context.Context, limit time.Duration, dial dialFunc) time.Duration {
+	conn, err := dial.within(ctx, limit)
 	if err != nil {
 		return 0
 	}
+	return timeHelloOn(ctx, limit, conn)
+}
+
+// timeSentinelAndPrimary is timeHello for a failover client. If its sentinel is slower than the primary, it returns that time.
+func timeSentinelAndPrimary(ctx context.Context, limit time.Duration, dial dialFunc) time.Duration {
+	conn, err := dial.within(ctx, sentinelReplies*limit) // the first dial chooses a sentinel, and connects to it
+	if err != nil {
+		return 0
+	}
+	primary := timeHelloOn(ctx, limit, conn)
+	if primary == 0 {
+		return 0
+	}
+	start := time.Now()
+	if conn, err = dial.within(ctx, limit+2*primary); err != nil {
+		return 0
+	}
+	defer func() { _ = conn.Close() }()              // it has sent nothing
+	return max(primary, time.Since(start)-2*primary) // TCP and TLS take up to two round trips to the primary
+}
+
+// timeHelloOn is timeHello on conn, which it closes.
+func timeHelloOn(ctx context.Context, limit time.Duration, conn net.Conn) time.Duration {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
 	context.AfterFunc(ctx, func() { _ = conn.Close() }) // nothing depends on this connection
-	timer.Reset(limit)
 	start := time.Now()
 	if _, err := io.WriteString(conn, "*1\r\n$5\r\nHELLO\r\n"); err != nil {
 		return 0
 	}
 	if _, err := conn.Read(make([]byte, 1)); err != nil {
 		return 0
-	}
-	if dialReplies > 1 {
-		return max(time.Since(start), start.Sub(began)/time.Duration(dialReplies))
 	}
 	return max(time.Since(start), 1)
 }
