@@ -16,8 +16,8 @@
 //	holdfast.job.failing       gauge, s         since the due time from which a job has been failing, or 0
 //
 // In Prometheus the dots become underscores, a metric in seconds ends in _seconds, and a counter in _total, as in
-// holdfast_wait_duration_seconds, holdfast_wait_active and holdfast_hold_losses_total. A hold that reaches the limit of
-// AtMost counts as a loss.
+// holdfast_wait_duration_seconds and holdfast_hold_losses_total. A hold that reaches the limit of AtMost counts as a
+// loss.
 //
 // Each process that takes part in a job reports the job's gauges, even while Redis is down. The gauges have only the
 // attributes of [WithNameAttributes]. If several jobs have the same attributes, a gauge shows their largest value.
@@ -25,13 +25,13 @@
 // holdfast.calls.held_back has no attributes.
 //
 // All other metrics have the attribute holdfast.kind, such as "lock", "permit" or "quota". A failure adds error.type,
-// such as "not_acquired", "timeout" or "held_too_long". A call that a quota refuses is "not_acquired". The waits and
-// holds of elections, of the shards of groups and of scheduled jobs have the attribute holdfast.election set to true.
-// Leave them out of alerts on waiting.
+// such as "not_acquired", "timeout" or "held_too_long". A quota's refusal is "not_acquired". The waits and holds of
+// elections, of the shards of groups and of scheduled jobs have the attribute holdfast.election set to true. Leave them
+// out of alerts on waiting.
 //
 // A call whose caller already holds the lock has holdfast.reentry set to true. A multi lock, a quorum and Ensure record
-// one wait for the whole call, of the kind "multi", "quorum" or "ensure". Their attempts, of which there can be many, and
-// the holds of their members have holdfast.inner set to true. To count each call once, leave out both.
+// one wait for the whole call, of the kind "multi", "quorum" or "ensure". Their attempts, of which there can be many,
+// and the holds of their members have holdfast.inner set to true. To count each call once, leave out both.
 //
 // # Spans
 //
