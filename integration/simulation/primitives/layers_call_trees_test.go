@@ -6,9 +6,11 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,6 +20,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/integration/simulation/server"
 	"github.com/holdfast-go/holdfast/rlock"
 	"github.com/holdfast-go/holdfast/schedule"
 )
@@ -237,6 +240,28 @@ func (t *tree) disturb(faults *sync.WaitGroup) {
 	}
 }
 
+var holderID = regexp.MustCompile(` app/\S+:\d+`)
+
+// watchForOvertakenAcquires reports whether a server has run an acquire after the release that was to undo it. That happens if
+// a silent link delivers its connections in another order. The protocol then frees the lock only after a lease.
+func (t *tree) watchForOvertakenAcquires() *atomic.Bool {
+	var found atomic.Bool
+	for _, s := range t.Servers {
+		released := make(map[string]bool)
+		s.AfterCommand(func(command []string) {
+			script, args, _ := strings.Cut(server.Describe(command), " ")
+			switch holder := holderID.FindString(args); {
+			case holder == "":
+			case strings.Contains(script, "release"):
+				released[holder] = true
+			case strings.Contains(script, "acquire") && released[holder]:
+				found.Store(true)
+			}
+		})
+	}
+	return &found
+}
+
 func (t *tree) check() {
 	rival := t.Process(bubble.RoundTrip)
 	taken := make(map[primitive]bool)
@@ -246,6 +271,7 @@ func (t *tree) check() {
 			require.NoError(t, p.occupy(t.Ctx, rival))
 		}
 	}
+	isOvertaken := t.watchForOvertakenAcquires()
 	var faults sync.WaitGroup
 	t.disturb(&faults)
 	ctx, cancel := context.WithTimeout(t.Ctx, time.Minute) // the tree may deadlock
@@ -253,6 +279,9 @@ func (t *tree) check() {
 	_ = t.run(ctx, t.calls[0]) // checked below
 	faults.Wait()
 	time.Sleep(10 * time.Second) // for a read timeout and a retry, but not for a lease
+	if isOvertaken.Load() {
+		time.Sleep(30 * time.Second)
+	}
 
 	for _, c := range t.calls {
 		switch {
