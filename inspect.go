@@ -70,7 +70,8 @@ func (c *Client) Inspect(ctx context.Context, name string) (Info, error) {
 // add a prefix or a suffix, both are Redis keys.
 //
 // Locks scans every key of every primary, so its result is no snapshot. A name that exists throughout is found, unless
-// its slot migrates. Memory grows with the number of names. See also [inspect.WithProgress] and [inspect.WithOnlyJobs].
+// its slot migrates. Memory grows with the number of names. See also [inspect.WithProgress], [inspect.WithOnlyJobs]
+// and [inspect.WithoutIdleTokens].
 //
 // If an error concerns a single name, such as a key that the ACL user may not read, Info.Name is set and the iteration
 // continues. These errors end it:

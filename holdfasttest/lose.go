@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/listing"
+	"github.com/holdfast-go/holdfast/inspect"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
@@ -91,7 +91,7 @@ func nameOfLock(ctx context.Context, c *holdfast.Client, key string, isLikely fu
 
 // nameOfSemaphore returns the name that c maps to key, or "". It can't reverse a mapper that does more than add text.
 func nameOfSemaphore(ctx context.Context, c *holdfast.Client, key string) (string, error) {
-	for info, err := range c.Locks(listing.ForHolds(ctx), "*") {
+	for info, err := range c.Locks(inspect.WithoutIdleTokens(ctx), "*") {
 		if err != nil || info.Key == key {
 			return info.Name, err
 		}

@@ -30,7 +30,7 @@ type scan struct {
 func (h *handler) scan(ctx context.Context, pattern string) *scan {
 	return h.scans.get(pattern, func() *scan {
 		s := &scan{Began: time.Now()}
-		s.Incomplete = !h.collect(listing.ForHolds(ctx), pattern, s)
+		s.Incomplete = !h.collect(inspect.WithoutIdleTokens(ctx), pattern, s)
 		if s.Incomplete {
 			s.LacksJobs = !h.collect(inspect.WithOnlyJobs(ctx), pattern, s)
 		}

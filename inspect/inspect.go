@@ -22,9 +22,10 @@ var inspectScript = script.New("inspect.lua", inspectSrc)
 //
 // Deprecated: For this module only. Use holdfast.Client.Inspect.
 func One(ctx context.Context, s *core.Services, name string) (Info, error) {
-	info, err := one(ctx, s, strings.Clone(name))
+	reports := &reportCache{svc: s}
+	info, err := reports.timeOne(ctx, strings.Clone(name))
 	if err == nil {
-		(&reportCache{svc: s}).complete(ctx, &info)
+		reports.complete(ctx, &info)
 	}
 	return info, err
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/keys"
-	"github.com/holdfast-go/holdfast/internal/listing"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -69,7 +68,7 @@ func (w *walk) run(pattern string) error {
 	}
 	keyPattern := w.mapper.pattern(pattern)
 	helpers := helperPattern
-	if listing.IsForHolds(w.ctx) {
+	if skipsIdleTokens(w.ctx) {
 		helpers = queuePrefix
 	}
 	passes := passesFor(keyPattern, helpers)

@@ -129,7 +129,7 @@ func Announce(s *core.Services, c report.Cycle, now int64) error {
 
 // On a cluster, the reports may be on a failed node. That must not stall the inspection of other nodes.
 const (
-	reportsTimeout = 250 * time.Millisecond // beyond the time of one reply
+	reportsTimeout = 250 * time.Millisecond // beyond the time of the replies
 	reportsReplies = 6                      // for a new connection and the load of the script
 	reportsBackoff = 10 * time.Second
 )
@@ -137,7 +137,7 @@ const (
 // reportCache shares one read of the reports among the snapshots of an iteration.
 type reportCache struct {
 	svc        *core.Services
-	replyTime  time.Duration // of the caller's last command that the client's round trip doesn't include
+	replyTime  time.Duration // of the caller's last command; a new client doesn't know the round trip yet
 	validUntil time.Time
 	byKey      map[string]*reported
 	err        error
@@ -148,6 +148,14 @@ type reported struct {
 	holds     []LongHold
 	waits     []SlowWait
 	deadlocks []Deadlock
+}
+
+// timeOne is one, and notes how long it took.
+func (c *reportCache) timeOne(ctx context.Context, name string) (Info, error) {
+	start := time.Now()
+	info, err := one(ctx, c.svc, name)
+	c.replyTime = time.Since(start)
+	return info, err
 }
 
 // complete adds what the reports say to i. It reads them only if somebody may hold or wait.
@@ -166,8 +174,7 @@ func (c *reportCache) complete(ctx context.Context, i *Info) {
 }
 
 func (c *reportCache) read(ctx context.Context) {
-	reply := max(c.replyTime, c.svc.Runner.RoundTrip())
-	ctx, cancel := context.WithTimeout(ctx, c.svc.Waits.LaterAttemptTime()+reportsTimeout+reportsReplies*reply)
+	ctx, cancel := context.WithTimeout(ctx, c.svc.Waits.LaterAttemptTime()+reportsTimeout+reportsReplies*c.replyTime)
 	defer cancel()
 	var all Waits
 	all, c.err = ReadWaits(ctx, c.svc)

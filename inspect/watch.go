@@ -44,7 +44,7 @@ type view struct {
 }
 
 func (v *view) Poll(ctx context.Context) (states []Info, ttl time.Duration, err error) {
-	info, err := one(ctx, v.obj.Svc, v.obj.Name())
+	info, err := v.reports.timeOne(ctx, v.obj.Name())
 	if err == nil && (!v.isCurrent || !same(v.shown, info)) {
 		v.reports.complete(ctx, &info)
 		states, v.shown = []Info{info}, info

@@ -10,7 +10,6 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/inspect"
-	"github.com/holdfast-go/holdfast/internal/listing"
 )
 
 type lsCmd struct {
@@ -72,7 +71,7 @@ func (c *lsCmd) Run(p *program) error {
 			s.ctx = inspect.WithOnlyJobs(s.ctx)
 		}
 		if c.searchesHolds() {
-			s.ctx = listing.ForHolds(s.ctx)
+			s.ctx = inspect.WithoutIdleTokens(s.ctx)
 		}
 		var shown []holdfast.Info
 		var firstErr error // the error of the first unreadable name

@@ -2,12 +2,12 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"regexp"
 	"time"
 
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/dial"
-	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
 const (
@@ -29,35 +29,33 @@ const (
 	asURLAllows
 )
 
-// allowForSlowRedis returns the option for a longer command timeout, or nil if Redis is fast enough or doesn't reply. A
+// allowForSlowRedis returns the option for a longer command timeout, or nil if the usual one will do. A
 // service keeps its connections, but a command must first open one, which takes several replies.
 func (p *program) allowForSlowRedis(ctx context.Context, how patience) holdfast.Option {
-	u, err := dial.ParseURL(p.redisURL())
+	probe, err := newProbe(p.redisURL())
 	if err != nil { // Open reports it
 		return nil
 	}
+	defer probe.close()
 	allowed := longestTimeout
 	if how == asURLAllows {
-		allowed = 2 * min(u.Options.ReadTimeout, longestTimeout/2) // a client waits half of it for a reply
+		allowed = 2 * min(probe.readTimeout, longestTimeout/2) // a client waits half of it for a reply
 	}
 	if allowed <= usualTimeout {
 		return nil
 	}
-	reply := dial.TimeReply(ctx, p.redisURL())
-	needed := min(repliesPerCommand*reply, allowed)
-	if u.Topology == dial.Sentinel { // a sentinel takes as many replies again
-		needed = min(2*needed, allowed)
-	}
+	pace := probe.measure(ctx)
+	needed := min(2*pace.connect+repliesPerCommand*pace.reply, allowed)
 	isSlow := needed > usualTimeout
-	if u.Topology == dial.Cluster { // the slowest node may be another than the one that has replied
-		needed = max(needed, 2*min(u.Options.ReadTimeout, unmeasuredReadTimeout))
+	if probe.isCluster { // the slowest node may be another than the one that has replied
+		needed = max(needed, 2*min(probe.readTimeout, unmeasuredReadTimeout))
 	}
 	if needed <= usualTimeout {
 		return nil
 	}
-	switch reply = reply.Round(time.Millisecond); {
+	switch reply := pace.reply.Round(time.Millisecond); {
 	case how == asNeeded && isSlow:
-		p.warnf("Redis is slow: a reply takes %v", reply)
+		p.warnf("Redis is slow: a reply takes %v, after %v to connect", reply, pace.connect.Round(time.Millisecond))
 	case p.diagnoses && 2*reply >= usualTimeout:
 		p.warnf("a reply takes %v, so locks work only in a service whose WithCommandTimeout is well above %v; the checks assume %v",
 			reply, 2*reply, needed.Round(time.Second))
@@ -67,9 +65,11 @@ func (p *program) allowForSlowRedis(ctx context.Context, how patience) holdfast.
 	return holdfast.WithCommandTimeout(needed)
 }
 
+var mentionsTimeout = regexp.MustCompile(`i/o timeout|timed out`)
+
 // adviseOnTimeout adds to the error of a timeout what to do if Redis is only slow.
 func adviseOnTimeout(err error) error {
-	if !errs.MentionsTimeout(err) {
+	if !errors.Is(err, holdfast.ErrUnavailable) || !mentionsTimeout.MatchString(err.Error()) {
 		return err
 	}
 	return fmt.Errorf("%w; if holdfast doctor finds Redis only slow, set a longer read_timeout in the URL, such as ?read_timeout=10s", err)

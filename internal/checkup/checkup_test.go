@@ -58,6 +58,9 @@ func TestSlowRoundTripIsAWarning(t *testing.T) {
 	const ms = time.Millisecond
 	require.Equal(t, OK, judgeRoundTrip([]time.Duration{900 * ms, ms, ms, 100 * ms, ms}, 3*time.Second).Status)
 	require.Equal(t, Warning, judgeRoundTrip([]time.Duration{900 * ms, ms, ms, 101 * ms, ms}, 3*time.Second).Status)
+	raised := judgeRoundTrip([]time.Duration{700 * ms, 700 * ms, 700 * ms}, time.Minute)
+	require.Equal(t, Warning, raised.Status)
+	require.NotContains(t, raised.Advice, "WithCommandTimeout")
 }
 
 func TestClearTextIsAWarningOnlyOnANetwork(t *testing.T) {

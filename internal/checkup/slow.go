@@ -21,7 +21,9 @@ const (
 	// alwaysSlow is the time of a reply that is slow however long the command timeout is.
 	alwaysSlow = 300 * time.Millisecond
 	// slowAdvice is for replies that are slow, for whatever reason.
-	slowAdvice = "look for slow commands with SLOWLOG GET and check the CPU of Redis; if it is only far away, raise WithCommandTimeout"
+	slowAdvice = "look for slow commands with SLOWLOG GET and check the CPU of Redis"
+	// timeoutAdvice follows slowAdvice if the command timeout is too short for the replies.
+	timeoutAdvice = "; if it is only far away, raise WithCommandTimeout"
 )
 
 // timeout returns how long one step may take. A client keeps its connections, but the checks may have to open one for a step.
@@ -29,10 +31,12 @@ func (c checkup) timeout() time.Duration {
 	return max(c.svc.CommandTimeout, repliesPerStep*c.slowReply)
 }
 
-// isSlow reports whether a reply takes a thirtieth of the command timeout, which is 100 ms by default, or alwaysSlow.
 func isSlow(reply, commandTimeout time.Duration) bool {
-	return reply > min(commandTimeout/30, alwaysSlow)
+	return reply > alwaysSlow || strains(reply, commandTimeout)
 }
+
+// strains reports whether a reply takes a thirtieth of the command timeout, which is 100 ms by default.
+func strains(reply, commandTimeout time.Duration) bool { return reply > commandTimeout/30 }
 
 // runPatiently is run, but doesn't take a slow server for one that hangs.
 func (c checkup) runPatiently(ctx context.Context) ([]Check, error) {
@@ -58,7 +62,7 @@ func (c checkup) runPatiently(ctx context.Context) ([]Check, error) {
 	for i, check := range checks {
 		if node, ok := silentNode(check); ok && replies[node] >= limit {
 			err := fmt.Errorf("%w: it is slow: a reply takes %v, but the client waits only %v", errs.ErrUnavailable, replies[node].Round(time.Millisecond), limit)
-			checks[i] = problem(RoundTrip, Failed, err, slowAdvice+", and any read_timeout with it")
+			checks[i] = problem(RoundTrip, Failed, err, slowAdvice+timeoutAdvice+", and any read_timeout with it")
 			if node != "" {
 				checks[i].locate(node)
 			}
@@ -115,8 +119,12 @@ func (c checkup) checkRoundTrip(ctx context.Context, key string) Check {
 func judgeRoundTrip(times []time.Duration, commandTimeout time.Duration) Check {
 	slices.Sort(times)
 	round := func(i int) time.Duration { return times[i].Round(10 * time.Microsecond) }
-	if isSlow(times[len(times)-2], commandTimeout) {
-		return advised(RoundTrip, fmt.Sprintf("replies are slow: %v to %v, median %v", round(0), round(len(times)-1), round(len(times)/2)), slowAdvice)
+	if reply := times[len(times)-2]; isSlow(reply, commandTimeout) {
+		advice := slowAdvice
+		if strains(reply, commandTimeout) {
+			advice += timeoutAdvice
+		}
+		return advised(RoundTrip, fmt.Sprintf("replies are slow: %v to %v, median %v", round(0), round(len(times)-1), round(len(times)/2)), advice)
 	}
 	return passed(RoundTrip, round(len(times)/2).String())
 }

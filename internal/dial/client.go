@@ -108,13 +108,3 @@ func SentinelOptions(u *URL) (all []redis.Options, err error) {
 	}
 	return all, nil
 }
-
-// TimeReply is transport.TimeReply for a URL. It returns 0 if the URL is invalid.
-func TimeReply(ctx context.Context, url string) time.Duration {
-	rdb, err := NewClient(url, Defaults{ReadTimeout: transport.LeastReplyTime, Private: true}) // so that only the URL can raise the limit
-	if err != nil {
-		return 0
-	}
-	defer func() { _ = rdb.Close() }() // it has sent nothing
-	return transport.TimeReply(ctx, rdb, "")
-}

@@ -1,4 +1,4 @@
-// Package listing has the settings of a search for names that only this module uses. They travel in its context.
+// Package listing carries the time limit of the web page's searches in a context.
 package listing
 
 import (
@@ -6,19 +6,7 @@ import (
 	"time"
 )
 
-type (
-	forHoldsKey  struct{}
-	timeLimitKey struct{}
-)
-
-// ForHolds returns a context with which Client.Locks omits the names that have only a fencing token. There can be one for
-// every order that was ever locked, and each would cost a script.
-func ForHolds(ctx context.Context) context.Context {
-	return context.WithValue(ctx, forHoldsKey{}, true)
-}
-
-// IsForHolds reports whether ctx derives from ForHolds.
-func IsForHolds(ctx context.Context) bool { return ctx.Value(forHoldsKey{}) != nil }
+type timeLimitKey struct{}
 
 // WithTimeLimit returns a context for a request to the web page, whose searches may then take d. It is for tests in real time.
 func WithTimeLimit(ctx context.Context, d time.Duration) context.Context {

@@ -73,7 +73,7 @@ func (n node) MayOwnSlots() bool { return n.isRouted }
 
 // Covers implements script.Node. Unlike CLUSTER SHARDS, CLUSTER SLOTS always has the slots of a failed primary.
 func (n node) Covers(ctx context.Context, nodes []script.Node) (script.Coverage, error) {
-	ranges, err := n.client.ClusterSlots(ctx).Result() //nolint:staticcheck // see above
+	ranges, err := n.client.ClusterSlots(ctx).Result()
 	if err != nil {
 		return script.SomeSlots, WrapError(err)
 	}

@@ -9,13 +9,13 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// LeastReplyTime is the least time that TimeReply waits for a connection, and then for the reply.
-const LeastReplyTime = 2500 * time.Millisecond
+// leastReplyTime is the least time that TimeReply waits for a connection, and then for the reply.
+const leastReplyTime = 2500 * time.Millisecond
 
 // sentinelReplies is about how many replies a failover client needs to learn the primary from a sentinel that is new to it.
 const sentinelReplies = 6
 
-// TimeReply returns how long a server of rdb takes for one reply, or 0 if none comes within the read timeout or LeastReplyTime.
+// TimeReply returns how long a server of rdb takes for one reply, or 0 if none comes within the read timeout or leastReplyTime.
 // It tells a slow server from one that hangs: go-redis needs several replies for a new connection, and a timeout doesn't show
 // how many it got. node is the address of a cluster's node. If it is empty, the client's own addresses are asked.
 //
@@ -46,7 +46,7 @@ func TimeReply(ctx context.Context, rdb redis.UniversalClient, node string) time
 	times := make(chan time.Duration, len(addrs))
 	for _, addr := range addrs {
 		go func() {
-			times <- measure(ctx, max(o.ReadTimeout, LeastReplyTime), func(ctx context.Context) (net.Conn, error) { return o.Dialer(ctx, o.Network, addr) })
+			times <- measure(ctx, max(o.ReadTimeout, leastReplyTime), func(ctx context.Context) (net.Conn, error) { return o.Dialer(ctx, o.Network, addr) })
 		}()
 	}
 	var first time.Duration
@@ -79,7 +79,7 @@ func timeHello(ctx context.Context, limit time.Duration, dial dialFunc) time.Dur
 	return timeHelloOn(ctx, limit, conn)
 }
 
-// timeSentinelAndPrimary is timeHello for a failover client. If its sentinel is slower than the primary, it returns that time.
+// timeSentinelAndPrimary is timeHello for a failover client. If its sentinel is much slower, it returns a lower bound of that time.
 func timeSentinelAndPrimary(ctx context.Context, limit time.Duration, dial dialFunc) time.Duration {
 	conn, err := dial.within(ctx, sentinelReplies*limit) // the first dial chooses a sentinel, and connects to it
 	if err != nil {

@@ -2,6 +2,8 @@ package primitives
 
 import (
 	"context"
+	"errors"
+	"iter"
 	"log/slog"
 	"math"
 	"strconv"
@@ -15,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/inspect"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 	"github.com/holdfast-go/holdfast/rlimiter"
 	"github.com/holdfast-go/holdfast/rquota"
@@ -240,5 +243,28 @@ func TestDiagnoseTellsASlowServerFromOneThatHangs(t *testing.T) {
 			require.Contains(s, got["round-trip"].Detail, "slow")
 			require.NotEqual(s, holdfast.CheckWarning, got["pubsub"].Status, got["pubsub"])
 		}
+	})
+}
+
+// A new client hasn't learned the round trip yet, and the server doesn't know the script that reads the reports.
+func TestSlowServerLeavesSnapshotsTheirReports(t *testing.T) {
+	first := func(snapshots iter.Seq2[inspect.Info, error]) (inspect.Info, error) {
+		for info, err := range snapshots {
+			return info, err
+		}
+		return inspect.Info{}, errors.New("no snapshot")
+	}
+	type read func(context.Context, *holdfast.Client) (inspect.Info, error)
+	playEach(t, 1, map[string]read{
+		"Inspect": func(ctx context.Context, c *holdfast.Client) (inspect.Info, error) { return c.Inspect(ctx, "x") },
+		"Watch":   func(ctx context.Context, c *holdfast.Client) (inspect.Info, error) { return first(c.Watch(ctx, "x")) },
+	}, func(s scene, read read) {
+		defer time.Sleep(time.Minute) // for the delayed replies
+		h := must(s.Client(s.Dial(0, time.Millisecond)).Lock("x").Lock(s.Ctx))
+		require.NoError(s, s.Admin.ScriptFlush(s.Ctx).Err())
+		must(s.Connect().Inspect(s.Ctx, "free")) // loads the script of a snapshot
+		slow := s.Client(s.Dial(0, 1200*time.Millisecond), holdfast.WithCommandTimeout(12*time.Second))
+		require.NoError(s, must(read(s.Ctx, slow)).ReportsErr)
+		require.NoError(s, h.Unlock(s.Ctx))
 	})
 }
