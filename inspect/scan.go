@@ -99,7 +99,7 @@ func (w *walk) scan(node script.Node, p pass) error {
 		if err != nil {
 			return err
 		}
-		w.reports.replyTime = time.Since(start)
+		w.reports.readTime = reportsReplies * time.Since(start)
 		if err := w.read(node, p.mainKeys(got.Keys), p.jobKeys(got.Keys)); err != nil {
 			return err
 		}

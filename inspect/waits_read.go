@@ -137,7 +137,7 @@ const (
 // reportCache shares one read of the reports among the snapshots of an iteration.
 type reportCache struct {
 	svc        *core.Services
-	replyTime  time.Duration // of the caller's last command; a new client doesn't know the round trip yet
+	readTime   time.Duration // expected from the caller's last command; a new client doesn't know the round trip yet
 	validUntil time.Time
 	byKey      map[string]*reported
 	err        error
@@ -154,7 +154,7 @@ type reported struct {
 func (c *reportCache) timeOne(ctx context.Context, name string) (Info, error) {
 	start := time.Now()
 	info, err := one(ctx, c.svc, name)
-	c.replyTime = time.Since(start)
+	c.readTime = 2 * time.Since(start) // it has connected if it had to, but the read may also have to load its script
 	return info, err
 }
 
@@ -174,7 +174,7 @@ func (c *reportCache) complete(ctx context.Context, i *Info) {
 }
 
 func (c *reportCache) read(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, c.svc.Waits.LaterAttemptTime()+reportsTimeout+reportsReplies*c.replyTime)
+	ctx, cancel := context.WithTimeout(ctx, c.svc.Waits.LaterAttemptTime()+reportsTimeout+c.readTime)
 	defer cancel()
 	var all Waits
 	all, c.err = ReadWaits(ctx, c.svc)

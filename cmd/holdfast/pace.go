@@ -21,7 +21,7 @@ const (
 	failoverAddr = "FailoverClient"
 )
 
-var setsReadTimeout = regexp.MustCompile(`[?&]read_timeout=`)
+var setsReadTimeout = regexp.MustCompile(`[?&]read_timeout=[^&]`)
 
 // pace is how long a server takes for a new connection, and for one reply on it. It is zero if the server doesn't reply.
 type pace struct{ connect, reply time.Duration }

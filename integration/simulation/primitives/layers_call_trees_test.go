@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -105,6 +104,7 @@ type tree struct {
 	process     []*holdfast.Client
 	calls       []*call
 	mayEnd      map[string]bool // the names with a mishap
+	overtaken   sync.Map        // the names of watchForOvertakenAcquires
 }
 
 func newTree(s scene, seed uint64) *tree {
@@ -224,7 +224,10 @@ func (t *tree) work(ctx context.Context, c *call) (err error) {
 // disturb makes the links slow, or silent for less than a lease, while the calls run.
 func (t *tree) disturb(faults *sync.WaitGroup) {
 	start, length, isSilent := t.upTo(40*bubble.RoundTrip), t.upTo(5*time.Second), t.oneIn(2)
-	for _, c := range t.process[:t.rand.IntN(4)] {
+	for i, c := range t.process[:t.rand.IntN(4)] {
+		if isSilent {
+			t.watchForOvertakenAcquires(t.Servers[i])
+		}
 		faults.Go(func() {
 			link := t.Link(c)
 			time.Sleep(start)
@@ -240,26 +243,22 @@ func (t *tree) disturb(faults *sync.WaitGroup) {
 	}
 }
 
-var holderID = regexp.MustCompile(` app/\S+:\d+`)
+var holderID, nameOfCall = regexp.MustCompile(` app/\S+:\d+`), regexp.MustCompile(`n\d+\.`)
 
-// watchForOvertakenAcquires reports whether a server has run an acquire after the release that was to undo it. That happens if
+// watchForOvertakenAcquires records the names for which s runs an acquire after the release that was to undo it. That happens if
 // a silent link delivers its connections in another order. The protocol then frees the lock only after a lease.
-func (t *tree) watchForOvertakenAcquires() *atomic.Bool {
-	var found atomic.Bool
-	for _, s := range t.Servers {
-		released := make(map[string]bool)
-		s.AfterCommand(func(command []string) {
-			script, args, _ := strings.Cut(server.Describe(command), " ")
-			switch holder := holderID.FindString(args); {
-			case holder == "":
-			case strings.Contains(script, "release"):
-				released[holder] = true
-			case strings.Contains(script, "acquire") && released[holder]:
-				found.Store(true)
-			}
-		})
-	}
-	return &found
+func (t *tree) watchForOvertakenAcquires(s *server.Server) {
+	released := make(map[string]bool)
+	s.AfterCommand(func(command []string) {
+		script, args, _ := strings.Cut(server.Describe(command), " ")
+		switch holder := holderID.FindString(args); {
+		case holder == "":
+		case strings.Contains(script, "release"):
+			released[holder] = true
+		case strings.Contains(script, "acquire") && released[holder]:
+			t.overtaken.Store(nameOfCall.FindString(args), true)
+		}
+	})
 }
 
 func (t *tree) check() {
@@ -271,7 +270,6 @@ func (t *tree) check() {
 			require.NoError(t, p.occupy(t.Ctx, rival))
 		}
 	}
-	isOvertaken := t.watchForOvertakenAcquires()
 	var faults sync.WaitGroup
 	t.disturb(&faults)
 	ctx, cancel := context.WithTimeout(t.Ctx, time.Minute) // the tree may deadlock
@@ -279,10 +277,8 @@ func (t *tree) check() {
 	_ = t.run(ctx, t.calls[0]) // checked below
 	faults.Wait()
 	time.Sleep(10 * time.Second) // for a read timeout and a retry, but not for a lease
-	if isOvertaken.Load() {
-		time.Sleep(30 * time.Second)
-	}
 
+	var freeLater []*call
 	for _, c := range t.calls {
 		switch {
 		case c.hasRun:
@@ -297,8 +293,18 @@ func (t *tree) check() {
 		}
 		if !taken[c.primitive] {
 			taken[c.primitive] = true
-			assert.NoError(t, c.occupy(t.Ctx, rival), "not free afterwards: %v", c)
+			if _, ok := t.overtaken.Load(c.name); ok {
+				freeLater = append(freeLater, c)
+			} else {
+				assert.NoError(t, c.occupy(t.Ctx, rival), "not free afterwards: %v", c)
+			}
 		}
+	}
+	if len(freeLater) > 0 {
+		time.Sleep(30 * time.Second)
+	}
+	for _, c := range freeLater {
+		assert.NoError(t, c.occupy(t.Ctx, rival), "not free after a lease: %v", c)
 	}
 }
 
