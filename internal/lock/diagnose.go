@@ -88,6 +88,9 @@ func (e *entry) lastingBlockerLocked(w *waiter) *grant {
 
 // warnSelfDeadlockLocked logs that a waiter may be waiting for a hold that can't end until it returns.
 func (e *entry) warnSelfDeadlockLocked(now time.Time, req *request, blocker hold.CallSite) {
+	if req.role == hold.Standing { // a candidate or a job is meant to wait for its rivals
+		return
+	}
 	inside := e.liveEnclosingLocked(&req.scope)
 	key := warningKey{name: e.name, waits: req.callSite, nested: inside != nil}
 	if now.Sub(e.table.warned.get(key)) < deadlockWarnInterval {

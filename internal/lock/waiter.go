@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
@@ -100,8 +99,7 @@ func (e *entry) enqueueLocked(now time.Time, req *request) *waiter {
 	}
 	e.listWaiterLocked(w)
 	if e.grants.len()+e.waiterCountLocked() > 1 {
-		// A shorter wait has the hint in its error. A candidate or a job is meant to wait for its rivals.
-		if (req.maxWait <= 0 || req.maxWait > deadlockWarnAfter) && req.role != hold.Standing {
+		if req.maxWait <= 0 || req.maxWait > deadlockWarnAfter { // a shorter wait has the hint in its error
 			e.active.waiters.toWarn.push(w)
 		}
 		e.setTimerLocked(now, req.start.Add(min(deadlockWarnAfter, e.svc.Waits.Poll)))

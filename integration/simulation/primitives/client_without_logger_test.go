@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
@@ -297,6 +298,20 @@ func TestClientWithoutLoggerIsQuietAboutCorrectCode(t *testing.T) {
 			var both sync.WaitGroup
 			both.Go(func() { s.hang(campaign) })
 			both.Go(func() { s.hang(campaign) })
+			both.Wait()
+		},
+		"a candidate whose deadline passes while the leader stops": func(s scene) {
+			c, ctx := s.Connect(), s.timeout(5*time.Second)
+			var both sync.WaitGroup
+			for range 2 {
+				both.Go(func() {
+					assert.ErrorIs(s, c.Election("a").Run(ctx, func(ctx context.Context, _ relection.Term) error {
+						defer time.Sleep(settle)
+						return outlast(ctx)
+					}), context.DeadlineExceeded)
+				})
+				time.Sleep(settle)
+			}
 			both.Wait()
 		},
 		"a permit that another process has extended": func(s scene) {
