@@ -128,10 +128,13 @@ func (l *MultiLock) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
 // timeouts longer than d (see holdfast.WithCommandTimeout).
 //
 // A call that doesn't wait tries the members one at a time, and stops at the first that is busy. So a Lease or a
-// deadline must allow for one round trip per member, and a Lease for one more. With more than 16 members, counting
-// those of nested multi locks, or inside a quorum or a multi lock that waits, it tries several at once, and a busy one
-// twice. It may then briefly hold later members, so two racing calls can both fail. So can two calls with nested multi
-// locks, because each level is sorted by itself.
+// deadline must allow for one round trip per member, and a Lease for one more.
+//
+// With more than 16 members, the call tries several at once, and a busy member twice. It may then briefly hold later
+// members, so two racing calls can both fail. The same applies inside a quorum, or inside a multi lock that waits.
+//
+// A nested multi lock counts with all its members, and any other Locker as one. Each level is sorted by itself, so two
+// racing calls with nested multi locks can both fail at any size.
 //
 // Errors are those of Lock, and:
 //   - ErrNotAcquired if a member is busy. The error wraps a *NotAcquiredError with the name of that

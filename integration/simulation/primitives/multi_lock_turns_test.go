@@ -201,6 +201,24 @@ func TestSmallTryLeavesTheMembersAfterABusyOneAlone(t *testing.T) {
 	})
 }
 
+// Neither adds a round trip, so neither is a reason for batches.
+func TestDuplicatesAndServersOfAQuorumLeaveATrySmall(t *testing.T) {
+	playEach(t, 3, map[string]func(s scene, c *holdfast.Client) []holdfast.Locker{
+		"a duplicate": func(_ scene, c *holdfast.Client) []holdfast.Locker { return append(seats(c, 16), seats(c, 1)...) },
+		"a quorum": func(s scene, c *holdfast.Client) []holdfast.Locker {
+			return append(seats(c, 15), contractKinds["Quorum"].lock(s.Process(bubble.RoundTrip), "the last"))
+		},
+	}, func(s scene, membersOf func(scene, *holdfast.Client) []holdfast.Locker) {
+		c := s.party()
+		members := membersOf(s, c.Client)
+		require.NoError(s, members[0].Do(s.Ctx, nothing)) // opens the connection
+		s.lock(s.Connect().Lock(members[1].Name()))
+		before := c.scripts()
+		require.ErrorIs(s, bubble.ErrOf(c.MultiLock(members...).TryLock(s.Ctx)), holdfast.ErrNotAcquired)
+		require.Equal(s, 3, c.scripts()-before, "two members, and the release of the first")
+	})
+}
+
 func TestErrorNamesTheBusyMember(t *testing.T) {
 	playEach(t, 1, wrappers, func(s scene, wrap wrapper) {
 		c := s.party()
