@@ -269,9 +269,9 @@ func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option
 // election, a group, a [Job], [Ensure] and [Client.Idempotent] keep their locks instead. Their contexts are canceled
 // with ErrClosed, and Shutdown waits up to the command timeout for them.
 //
-// Shutdown waits at most one command timeout for the releases, and one for requests in flight. It releases 1,000 names
-// at a time, and the timeout restarts while Redis keeps replying to queued commands. It returns at most 200 ms after
-// ctx has ended.
+// Shutdown waits at most one command timeout for the releases, or two if the client is extending a permit, and one for
+// requests in flight. It releases 1,000 names at a time, and the timeout restarts while Redis keeps replying to queued
+// commands. It returns at most 200 ms after ctx has ended.
 //
 // What isn't released by then is left to expire, but the permits of a plain semaphore may leak. A permit with a fixed
 // lease also stays acquired if another client has extended it beyond every lease that this client has asked for. The
