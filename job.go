@@ -51,10 +51,10 @@ type Job struct {
 // waits until the clock has passed its last success.
 //
 // While a deploy changes the schedule, the due times of both schedules are run, but one can be missed within a minute
-// of a run of the other. A failing run of the old schedule ends with the last old process. To run a job by hand, call
-// its function with the due time while you hold its lock. Use Lock(name), or "holdfast run --prefix PREFIX NAME --wait
-// forever -- COMMAND" with the service's prefix. A manual run doesn't change the record, so a failing job is still
-// retried.
+// of a run of the other. If a run that only the old schedule has is still running or failing when the last old process
+// stops, the run isn't retried. To run a job by hand, call its function with the due time while you hold its lock. Use
+// Lock(name), or "holdfast run --prefix PREFIX NAME --wait forever -- COMMAND" with the service's prefix. A manual run
+// doesn't change the record, so a failing job is still retried.
 //
 // RunJob retries while Redis is unavailable, and never returns nil. Errors:
 //

@@ -83,7 +83,8 @@ type (
 //
 // Each Acquired is followed by exactly one Released or HoldLost, at the latest during Close. That doesn't apply to
 // plain semaphores, rate limiters and quotas, whose permits have no holder. Each member of a MultiLock and each
-// expirable permit has its own events. Background events have context.Background as their Context.
+// expirable permit has its own events. For a gauge of what callers are waiting for, add Permits on Wanted, and subtract
+// it on Acquired and Refused. Background events have context.Background as their Context.
 //
 // f is called concurrently, and must not lock or unlock anything through the client. A panic in f is recovered and
 // logged. A call waits for f to handle its events. Renewals and losses are queued in order instead, and if f falls

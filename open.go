@@ -36,9 +36,9 @@ import (
 //   - read_timeout defaults to half of [WithCommandTimeout], but at least 500 ms. To wait longer, raise that option
 //     too.
 //   - dial_timeout defaults to the command timeout. Unless you set it, or a max_active_conns below 10, a TLS handshake
-//     may go on for 15 s, which a large fleet needs after a stall. On a cluster, a dial then lasts at least 3 s. The
-//     connection of a handshake that outlasts its dial waits up to 10 s for the next dial, and doesn't count toward
-//     max_active_conns meanwhile.
+//     may go on for 15 s, which a large fleet needs after a stall. On a cluster, a dial then lasts at least 3 s, and a
+//     handshake can outlast its dial. The connection of such a handshake waits up to 10 s for the next dial, and
+//     doesn't count toward max_active_conns meanwhile.
 //   - max_active_conns limits all connections to a server except the one for pub/sub, unless you set
 //     pipeline_pool_size.
 //   - read_only, route_by_latency and route_randomly matter only to [Dial].

@@ -68,10 +68,11 @@ func GuardWith[Req, Resp any](lock func(Req) rlock.Locker, fn func(context.Conte
 // Concurrent calls with the same client, name and type are combined, as with singleflight. So the name must identify
 // the value, and callers must not modify the value.
 //
-// [Wait] limits those retries and the wait for another caller's creation, but not the caller's own creation. Canceling
-// ctx ends the call, but not the creation; limit that with [AtMost]. So load and create may outlive the call. They must
-// not capture memory that is reused, such as the strings of a fiber request, and ctx must not be pooled, as a
-// *gin.Context is.
+// [Wait] limits the retries during an outage and the wait for another caller's creation, but not the caller's own
+// creation. A creation that takes over a second is reported as a slow wait, even for that caller. Canceling ctx ends
+// the call, but not the creation; limit that with [AtMost]. So load and create may outlive the call. They must not
+// capture memory that is reused, such as the strings of a fiber request, and ctx must not be pooled, as a *gin.Context
+// is.
 //
 // Errors:
 //

@@ -59,7 +59,8 @@ const (
 //
 // The handler's context keeps the request's deadline. It is canceled if the lock is lost or the holdfast client shuts
 // down, but not when the HTTP client disconnects. The response is buffered, so the handler can't flush, hijack or send
-// a 1xx status.
+// a 1xx status. Header fields that outer middleware has set aren't stored, so a replay has the values that it sets for
+// the retry.
 //
 // Following [The Idempotency-Key HTTP Header Field], a request gets:
 //

@@ -42,9 +42,9 @@ const policy = "default-src 'none'; style-src 'self'; script-src 'self'; connect
 // A plain word in the page's filter matches any part of a name, and a filter with *, ? or [ is a Redis glob pattern. In
 // the table of names, "Queued clients" counts clients, and "Waiting" counts the calls that are known to wait.
 //
-// While a browser shows the page, the handler scans for locks for at most a tenth of the time. A scan stops after 3 s
-// or 20,000 names, and the page then says so. It still finds jobs, and up to 20 names for which the reports suggest a
-// problem.
+// While a browser shows the page, the handler scans for locks for at most a tenth of the time, for each filter in use.
+// A scan stops after 3 s or 20,000 names, and a second scan with the same limits then looks only for jobs. The page
+// says if either has stopped early. It still shows up to 20 names for which the reports suggest a problem.
 func Handler(client *holdfast.Client) http.Handler {
 	return &handler{client: client, location: sync.OnceValue(client.Location), maxScanTime: maxScanTime, maxNames: maxNames}
 }

@@ -48,9 +48,10 @@ func (g *Group) memberKey() memberKey { return memberKey{g.obj.Svc, g.Name()} }
 // For each shard that the member gets, it calls fn on a new goroutine. The context of fn is canceled when the shard
 // must move, when its lock is lost, and with ctx.
 //
-// If fn returns nil before that, it is called again after 250 ms. If it fails or panics, the shard is retried with a
-// backoff of 1 to 30 s, and the other shards keep running. Only the log shows that; see holdfast.WithLogger. A
-// failing shard stays with its member, so cancel ctx if the fault lies with this process.
+// If fn returns nil before that, it is called again after 250 ms. If it fails or panics, the shard is retried after a
+// random backoff, whose upper bound doubles from 1 s to 30 s. The other shards keep running. Only the log shows the
+// failure; see holdfast.WithLogger. A failing shard stays with its member, so cancel ctx if the fault lies with this
+// process.
 //
 // shards may be empty, and duplicates are ignored. The limit is 10,000 shards and 1 MiB of names. Outages and
 // Client.Shutdown affect Serve as they do [relection.Election.Run].

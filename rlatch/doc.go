@@ -12,7 +12,8 @@
 // nothing.
 //
 // After the count reaches zero or the latch is deleted, setting it again starts a new round. All waiters of the old
-// round return, however soon that happens, unless a Java client made the last count-down.
+// round return, however soon that happens. But Redisson doesn't record the end of a round. If a Java client counts down
+// to zero and the latch is set again before a waiter has checked it, that waiter also waits for the new round.
 //
 // On a cluster, a name or prefix with a hash tag is ErrInvalid, unless WithShardedPubSub turns sharded pub/sub off:
 // Redisson's channel would be in another slot than the key.

@@ -65,9 +65,10 @@ func AtLeast(d time.Duration) Option { return hold.AtLeast(d) }
 // longer. Zero means no limit, and any other d below a millisecond is ErrInvalid.
 //
 // When d has passed since the grant, the contexts of the hold and its re-entries are canceled with ErrHeldTooLong,
-// which matches ErrLost. 1% of the lease later the lock is released, whether or not the holder has returned. An earlier
-// Unlock releases it at once, and returns ErrHeldTooLong. Other locks that were acquired inside the hold stay held, so
-// give each its own AtMost. Use a fencing token if a holder that ignores its context could do harm.
+// which matches ErrLost. One safety margin later the lock is released, whether or not the holder has returned. That
+// margin is about 1% of the client's lease (300 ms by default), or of a shorter fixed lease. An earlier Unlock releases
+// the lock at once, and returns ErrHeldTooLong. Other locks that were acquired inside the hold stay held, so give each
+// its own AtMost. Use a fencing token if a holder that ignores its context could do harm.
 //
 // [AtLeast] still applies. Extend doesn't move the limit, and Detach returns ErrInvalid. For a MultiLock or QuorumLock,
 // d starts when the whole lock is acquired.
