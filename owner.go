@@ -35,7 +35,7 @@ func WithOwnerID(ctx context.Context, id string) context.Context {
 //
 // Use it in code that can't pass on the context of its latest hold. Call WithInnerOwner before acquiring that hold, and
 // use the returned context to acquire that hold and all later holds. An owner that is created after the hold was
-// acquired can't re-enter it, and would wait.
+// acquired can't re-enter it, and would wait. Goroutines that share the returned context don't exclude each other.
 func WithInnerOwner(ctx context.Context) context.Context { return owner.WithInner(ctx, owner.New()) }
 
 // OwnerID returns the ID of the explicit owner of ctx. If ctx has no explicit owner but derives from a hold, it returns

@@ -100,7 +100,8 @@ func (e *entry) warnSelfDeadlockLocked(now time.Time, req *request, blocker hold
 	e.afterUnlockLocked(func() {
 		if key.nested {
 			e.svc.WarnAboutCode(key.waits, "holdfast: waiting for itself? this call's context derives from an earlier hold of the lock, not from the latest one: "+
-				"use the latest hold's Context(), or WithInnerOwner", "name", e.name, "inside", inside.callSite, "held", blocker, "waits", key.waits)
+				"if the call is nested in the latest hold, use that hold's Context(); ignore this if goroutines are taking turns inside the earlier hold",
+				"name", e.name, "inside", inside.callSite, "held", blocker, "waits", key.waits)
 			return
 		}
 		e.svc.WarnAboutCode(key.waits, "holdfast: waiting for another hold of this process: if that holder waits for this call, pass the call its Hold.Context(); "+
@@ -120,6 +121,7 @@ func (e *entry) deadlockHintLocked(scope *owner.Scope) string {
 	if g == nil {
 		return HeldByThisProcess
 	}
-	return fmt.Sprintf("this call's context derives from the hold of %s taken at %s, not from the latest one, taken at %s: use that hold's Context(), or WithInnerOwner",
+	return fmt.Sprintf("this call's context derives from the hold of %s taken at %s, not from the latest one, taken at %s: "+
+		"if this call is nested in that hold, use that hold's Context()",
 		errs.Quote(e.name), g.callSite, e.grants.last().callSite)
 }

@@ -369,6 +369,23 @@ func TestWhatMayStillBeReleasedIsNoError(t *testing.T) {
 	})
 }
 
+// Goroutines that take turns inside one hold look like a call that waits for itself. With a shared owner, they would overlap.
+func TestGoroutinesInsideAHoldAreNotAdvisedToShareAnOwner(t *testing.T) {
+	playWithDefaultLog(t, "", 1, func(s scene) {
+		l := s.Connect().Lock("a")
+		require.NoError(s, l.Do(s.Ctx, func(ctx context.Context) error {
+			sibling := take(s, ctx, l)
+			time.AfterFunc(5*time.Second, func() { s.unlock(sibling) })
+			err := l.Do(ctx, nothing, holdfast.Wait(0))
+			require.ErrorContains(s, err, "if this call is nested in that hold")
+			require.NotContains(s, err.Error(), "Owner")
+			return l.Do(ctx, nothing)
+		}))
+		s.requireShown("ignore this if goroutines are taking turns")
+		require.Empty(s, s.logged("Owner"))
+	})
+}
+
 func TestQuorumLogsAnErrorOnlyWhenItsMajorityIsLost(t *testing.T) {
 	playEach(t, 3, map[string]bool{"a server is down": false, "a client is closed": true}, func(s scene, isClosed bool) {
 		p := s.clients("a")

@@ -50,7 +50,7 @@ func TestOlderContextFailsWithADeadlockHint(t *testing.T) {
 				s.Helper()
 				require.ErrorIs(s, err, want)
 				require.ErrorContains(s, err, site)
-				require.ErrorContains(s, err, "WithInnerOwner")
+				require.ErrorContains(s, err, "use that hold's Context()")
 			}
 			_, err := l.TryLock(outer.Context())
 			requireHint(err, holdfast.ErrNotAcquired)
