@@ -10,18 +10,30 @@ import (
 	"net"
 	"sync/atomic"
 	"syscall"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 // Before go-redis uses an idle connection, it checks whether the server has closed it, but not with TLS. A release would
 // then be written to a dead connection and count as one that may have run, so its retry couldn't tell that the lock was
-// lost. go-redis calls SyscallConn for that check, and also to find push notifications, which a checkedConn hides. So only
-// a client that holdfast has to itself gets such connections.
+// lost.
+//
+// A checkedConn makes that check itself, and then fails the next command before it is written. It doesn't fail the check of
+// go-redis, which would replace the connection at once. Those handshakes would bypass the limits of package transport, and
+// a fleet would overload Redis with them after a restart.
+//
+// It also hides its socket. If go-redis saw pending bytes, it would read them as a push notification. That can block on a
+// TLS record without data, and its error doesn't say that nothing was sent. So only a client that holdfast has to itself
+// gets such connections.
 
-// checkedConn is a TLS connection that go-redis discards once the server has closed it.
+// checkedConn is a TLS connection that accepts no command once the server has closed it.
 type checkedConn struct {
-	*tls.Conn
+	net.Conn   // not a *tls.Conn, whose NetConn leads to the socket
 	socket     syscall.RawConn
 	hasReplied atomic.Bool
+	isClosed   atomic.Bool // by the server
 }
 
 // withIdleCheck returns conn as a checkedConn. plain is the connection below it.
@@ -33,14 +45,24 @@ func withIdleCheck(conn *tls.Conn, plain net.Conn) (net.Conn, error) {
 	return &checkedConn{Conn: conn, socket: socket}, nil
 }
 
-// SyscallConn implements syscall.Conn. It fails if the idle connection has anything to read, which is the server's close
-// alert or the end of the stream. Until the first reply it may be a session ticket instead. Replacing such a connection would
-// waste the handshakes of min_idle_conns, and those that have ended late.
-func (c *checkedConn) SyscallConn() (syscall.RawConn, error) {
+// SetDeadline implements net.Conn. go-redis calls it only to check an idle connection, and so never for a subscription.
+//
+// Anything to read is then the server's close alert or the end of the stream. Until the first reply it may be a session ticket
+// instead. Replacing such a connection would waste the handshakes of min_idle_conns, and those that have ended late.
+func (c *checkedConn) SetDeadline(t time.Time) error {
 	if c.hasReplied.Load() && !c.isQuiet() {
-		return nil, io.EOF
+		c.isClosed.Store(true)
 	}
-	return quietSocket{}, nil
+	return c.Conn.SetDeadline(t)
+}
+
+// SetWriteDeadline implements net.Conn. go-redis calls it before it encodes a command. An error of Write would come too late,
+// because an encoded command counts as one that may have run.
+func (c *checkedConn) SetWriteDeadline(t time.Time) error {
+	if c.isClosed.Load() {
+		return closedByServer(io.EOF)
+	}
+	return c.Conn.SetWriteDeadline(t)
 }
 
 // isQuiet reports whether the socket is open and has no input. It doesn't block, because no socket of package net does.
@@ -68,25 +90,15 @@ func (c *checkedConn) Write(p []byte) (int, error) {
 	return n, c.explain(err)
 }
 
-var errClosedUnused = errors.New("the server closed the connection before its first reply")
-
-// explain makes it a failed dial if the server has closed a connection that SyscallConn couldn't check. The first reply is
-// that of HELLO, so no other command has been sent.
+// explain marks the error of a connection that the server has closed while it couldn't be checked. The first reply is that of
+// HELLO, so no other command has been sent.
 func (c *checkedConn) explain(err error) error {
-	if err == nil || c.hasReplied.Load() {
-		return err
-	}
-	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
-		failed := &net.OpError{Op: "dial", Net: c.RemoteAddr().Network(), Addr: c.RemoteAddr(), Err: err}
-		return fmt.Errorf("%w (%w)", failed, errClosedUnused) // go-redis would strip a single %w
+	if !c.hasReplied.Load() && script.IsBrokenConn(err) {
+		return closedByServer(err)
 	}
 	return err
 }
 
-// quietSocket is what go-redis gets in place of the socket. If go-redis saw pending bytes, it would read without a deadline,
-// and would block forever if they were a TLS record without data.
-type quietSocket struct{}
-
-func (quietSocket) Control(func(uintptr)) error    { return errors.ErrUnsupported }
-func (quietSocket) Read(func(uintptr) bool) error  { return nil }
-func (quietSocket) Write(func(uintptr) bool) error { return errors.ErrUnsupported }
+func closedByServer(cause error) error {
+	return fmt.Errorf("%w: %w", transport.ErrClosedByServer, cause) // go-redis would strip a single %w
+}

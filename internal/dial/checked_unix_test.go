@@ -5,17 +5,21 @@ package dial
 import (
 	"context"
 	"crypto/tls"
-	"io"
+	"errors"
 	"net"
 	"net/http/httptest"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 // connectTLS returns a connection from the dialer of a new client, and the server's end of it.
@@ -49,17 +53,13 @@ func connectTLS(t *testing.T, scheme, query string, c Defaults) (client net.Conn
 	return client, server
 }
 
-// checkIdle does what go-redis does before it uses an idle connection.
+// checkIdle does what go-redis does before it writes to an idle connection.
 func checkIdle(t *testing.T, conn net.Conn) error {
 	t.Helper()
-	socket, err := conn.(syscall.Conn).SyscallConn()
-	if err != nil {
-		return err
-	}
-	return socket.Read(func(uintptr) bool {
-		t.Error("go-redis has got the socket")
-		return true
-	})
+	require.NotImplements(t, (*syscall.Conn)(nil), conn, "go-redis would get the socket")
+	require.NotImplements(t, (*interface{ NetConn() net.Conn })(nil), conn, "go-redis would get the socket")
+	require.NoError(t, conn.SetDeadline(time.Time{}))
+	return conn.SetWriteDeadline(time.Time{})
 }
 
 func TestIdleConnectionFailsItsCheckOnceTheServerHasClosedIt(t *testing.T) {
@@ -81,19 +81,53 @@ func TestIdleConnectionFailsItsCheckOnceTheServerHasClosedIt(t *testing.T) {
 			require.NoError(t, checkIdle(t, client))
 
 			require.NoError(t, closeServer(server))
-			redistest.Eventually(t, func() bool { return checkIdle(t, client) == io.EOF }, "way %d, %s", way, how) //nolint:errorlint // it isn't wrapped
+			redistest.Eventually(t, func() bool { return errors.Is(checkIdle(t, client), transport.ErrClosedByServer) }, "way %d, %s", way, how)
 		}
 	}
 }
 
-func TestConnectionThatIsClosedBeforeItsFirstReplyIsAFailedDial(t *testing.T) {
+func TestConnectionThatIsClosedBeforeItsFirstReplyHasSentNoCommand(t *testing.T) {
 	t.Parallel()
 	client, server := connectTLS(t, "rediss", "", Defaults{Private: true})
 	require.NoError(t, server.Close())
 	_, err := client.Read(make([]byte, 1))
-	var failed *net.OpError
-	require.ErrorAs(t, err, &failed)
-	require.Equal(t, "dial", failed.Op)
+	require.ErrorIs(t, err, transport.ErrClosedByServer)
+}
+
+// unwritten is an argument that fails its test if go-redis writes it.
+type unwritten struct{ t *testing.T }
+
+func (u unwritten) MarshalBinary() ([]byte, error) {
+	u.t.Error("the command was written")
+	return nil, nil
+}
+
+// If go-redis replaced the connection by itself, that handshake would bypass the limits of package transport. After a
+// restart, a fleet would then overload Redis.
+func TestClosedConnectionFailsItsCommandUnwrittenAndCausesNoHandshake(t *testing.T) {
+	t.Parallel()
+	server, ctx := redistest.Start(t), t.Context()
+	addr, _ := server.ListenTLS(t)
+	for _, query := range []string{"", "&write_timeout=-1", "&protocol=2"} {
+		rdb, err := NewClient("rediss://"+addr+"?skip_verify=true&max_retries=-1&read_timeout=1m"+query, Defaults{Private: true})
+		require.NoError(t, err)
+		t.Cleanup(func() { assert.NoError(t, rdb.Close()) })
+		for how, echo := range map[string]func(arg any) error{
+			"alone": func(arg any) error { return rdb.Echo(ctx, arg).Err() },
+			"in a pipeline": func(arg any) error {
+				_, err := rdb.Pipelined(ctx, func(pipe redis.Pipeliner) error { return pipe.Echo(ctx, arg).Err() })
+				return err
+			},
+		} {
+			require.NoError(t, echo("connects"))
+			require.NoError(t, server.Client(t).ClientKillByFilter(ctx, "type", "normal").Err())
+			err := echo(unwritten{t})
+			require.ErrorIs(t, err, transport.ErrClosedByServer, how+query)
+			require.True(t, script.IsBrokenConn(err), "its retry needs only a short backoff")
+			stats := rdb.PoolStats()
+			require.Zero(t, stats.TotalConns+stats.PipelineStats.TotalConns, "it is discarded, and not replaced")
+		}
+	}
 }
 
 // go-redis finds the push notifications of its user through the socket below a *tls.Conn.

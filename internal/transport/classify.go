@@ -72,7 +72,7 @@ func classify(err error) errorClass {
 		return retryable
 	case hasReplyPrefix(err, rejectedPrefixes...), raisedInScript(err), errors.Is(err, redis.ErrClosed), isTLSFailure(err):
 		return rejected
-	case isDial(err), isAny(err, redis.ErrPoolTimeout, redis.ErrPoolExhausted, redis.ErrClusterTopologyUnhealthy, errNoConnection):
+	case isDial(err), isAny(err, redis.ErrPoolTimeout, redis.ErrPoolExhausted, redis.ErrClusterTopologyUnhealthy, errNoConnection, ErrClosedByServer):
 		return retryable
 	}
 	return maybeRan
@@ -89,6 +89,9 @@ func isDial(err error) bool {
 
 // ErrWrongScheme matches the error of a dialer that has found that only one side uses TLS. No command was sent.
 var ErrWrongScheme = errors.New("wrong URL scheme")
+
+// ErrClosedByServer matches the error of a connection that has found itself closed before a command was written to it.
+var ErrClosedByServer = errors.New("the server closed the connection before the command was sent")
 
 // isTLSFailure reports whether the TLS handshake failed in a way that a retry won't fix.
 func isTLSFailure(err error) bool {

@@ -120,7 +120,7 @@ func discard(idle func() uint32, process func(context.Context, redis.Cmder) erro
 		ctx, cancel := context.WithTimeout(context.Background(), discardTimeout)
 		err := process(ctx, newCommand(ctx, "ping", unsendable{}))
 		cancel()
-		if !errors.Is(err, errDiscard) {
+		if !isAny(err, errDiscard, ErrClosedByServer) {
 			return // there was no idle connection, or the client is closed
 		}
 	}

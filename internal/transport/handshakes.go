@@ -9,9 +9,6 @@ import (
 // A TLS handshake costs Redis milliseconds, during which it serves nobody. Handshakes make replies slow, and slow replies
 // call for more connections, or time out and close them. After one stall, a fleet could keep Redis busy with handshakes
 // forever. So a client spreads the handshakes that it makes while Redis is slow.
-//
-// These limits miss one case. If the server has closed the idle connections, go-redis replaces the one that a batch takes,
-// so a client can have as many handshakes in flight as it had idle connections.
 
 const (
 	// maxHandshakeBackoff is the longest pause after an attempt to connect has failed.
