@@ -122,6 +122,6 @@ func (e *entry) deadlockHintLocked(scope *owner.Scope) string {
 		return HeldByThisProcess
 	}
 	return fmt.Sprintf("this call's context derives from the hold of %s taken at %s, not from the latest one, taken at %s: "+
-		"if this call is nested in that hold, use that hold's Context()",
+		"if this call is nested in the latest hold, use that hold's Context()",
 		errs.Quote(e.name), g.callSite, e.grants.last().callSite)
 }

@@ -377,7 +377,7 @@ func TestGoroutinesInsideAHoldAreNotAdvisedToShareAnOwner(t *testing.T) {
 			sibling := take(s, ctx, l)
 			time.AfterFunc(5*time.Second, func() { s.unlock(sibling) })
 			err := l.Do(ctx, nothing, holdfast.Wait(0))
-			require.ErrorContains(s, err, "if this call is nested in that hold")
+			require.ErrorContains(s, err, "if this call is nested in the latest hold")
 			require.NotContains(s, err.Error(), "Owner")
 			return l.Do(ctx, nothing)
 		}))
