@@ -57,6 +57,7 @@ func TestLossIsReportedAtTheReleaseAfterTLSConnectionsWereClosed(t *testing.T) {
 	}{
 		"restart":            {topology.Single, "", restart},
 		"unused connections": {topology.Single, "&min_idle_conns=4", restart},
+		"many connections":   {topology.Single, "&min_idle_conns=6&pool_fifo=true", restart},
 		"dial timeout":       {topology.Single, "&dial_timeout=1m", closeWithAlert},
 		"sentinel":           {topology.Sentinel, "", closeWithAlert},
 		"cluster":            {topology.Cluster, "", closeWithAlert},
@@ -69,9 +70,14 @@ func TestLossIsReportedAtTheReleaseAfterTLSConnectionsWereClosed(t *testing.T) {
 				"fenced": func(c *holdfast.Client) holdfast.Locker { return c.FencedLock(name) },
 				"fair":   func(c *holdfast.Client) holdfast.Locker { return c.FairLock(name) },
 				"write":  func(c *holdfast.Client) holdfast.Locker { return c.RWLock(name).Write() },
+				"read":   func(c *holdfast.Client) holdfast.Locker { return c.RWLock(name).Read() },
+				"multi":  func(c *holdfast.Client) holdfast.Locker { return c.MultiLock(c.Lock(name), c.Lock(name+":item")) },
 			} {
 				var rival *holdfast.Hold
 				client := clienttest.Open(t, url+c.query)
+				for range 10 { // with pool_fifo, these use one connection after the other
+					require.NoError(t, lock(client).Do(t.Context(), func(context.Context) error { return nil }))
+				}
 				err := lock(client).Do(t.Context(), func(ctx context.Context) (err error) {
 					require.NoError(t, c.fail(ctx, primary))
 					rival, err = lock(clienttest.Open(t, url)).TryLock(t.Context())

@@ -24,9 +24,9 @@ import (
 // go-redis, which would replace the connection at once. Those handshakes would bypass the limits of package transport, and
 // a fleet would overload Redis with them after a restart.
 //
-// It also hides its socket. If go-redis saw pending bytes, it would read them as a push notification. That can block on a
-// TLS record without data, and its error doesn't say that nothing was sent. So only a client that holdfast has to itself
-// gets such connections.
+// It also hides its socket. If go-redis saw pending bytes, it would read them as a push notification. That can block on
+// a TLS record without data, and its error doesn't say that nothing was sent. The user of a shared client may rely on
+// push notifications, so only a client that holdfast has to itself gets such connections.
 
 // checkedConn is a TLS connection that accepts no command once the server has closed it.
 type checkedConn struct {
@@ -88,6 +88,14 @@ func (c *checkedConn) Read(p []byte) (int, error) {
 func (c *checkedConn) Write(p []byte) (int, error) {
 	n, err := c.Conn.Write(p)
 	return n, c.explain(err)
+}
+
+// Close implements net.Conn. It is no error that the close alert can't be sent to a server that has closed the connection.
+func (c *checkedConn) Close() error {
+	if err := c.Conn.Close(); !script.IsBrokenConn(err) {
+		return err
+	}
+	return nil
 }
 
 // explain marks the error of a connection that the server has closed while it couldn't be checked. The first reply is that of

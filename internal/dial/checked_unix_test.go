@@ -94,6 +94,17 @@ func TestConnectionThatIsClosedBeforeItsFirstReplyHasSentNoCommand(t *testing.T)
 	require.ErrorIs(t, err, transport.ErrClosedByServer)
 }
 
+// The close alert can't be sent then, and go-redis would pass that error on to Shutdown.
+func TestConnectionThatTheServerHasResetClosesWithoutAnError(t *testing.T) {
+	t.Parallel()
+	client, server := connectTLS(t, "rediss", "", Defaults{Private: true})
+	require.NoError(t, server.NetConn().(*net.TCPConn).SetLinger(0))
+	require.NoError(t, server.NetConn().Close())
+	_, err := client.Read(make([]byte, 1))
+	require.ErrorIs(t, err, syscall.ECONNRESET)
+	require.NoError(t, client.Close())
+}
+
 // unwritten is an argument that fails its test if go-redis writes it.
 type unwritten struct{ t *testing.T }
 
@@ -112,6 +123,13 @@ func TestClosedConnectionFailsItsCommandUnwrittenAndCausesNoHandshake(t *testing
 		rdb, err := NewClient("rediss://"+addr+"?skip_verify=true&max_retries=-1&read_timeout=1m"+query, Defaults{Private: true})
 		require.NoError(t, err)
 		t.Cleanup(func() { assert.NoError(t, rdb.Close()) })
+		options, dialed := rdb.(*redis.Client).Options(), make(chan net.Conn, 4)
+		dial := options.Dialer
+		options.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := dial(ctx, network, addr)
+			dialed <- conn
+			return conn, err
+		}
 		for how, echo := range map[string]func(arg any) error{
 			"alone": func(arg any) error { return rdb.Echo(ctx, arg).Err() },
 			"in a pipeline": func(arg any) error {
@@ -121,6 +139,8 @@ func TestClosedConnectionFailsItsCommandUnwrittenAndCausesNoHandshake(t *testing
 		} {
 			require.NoError(t, echo("connects"))
 			require.NoError(t, server.Client(t).ClientKillByFilter(ctx, "type", "normal").Err())
+			conn := redistest.Receive(t, dialed, "it has connected").(*checkedConn)
+			redistest.Eventually(t, func() bool { return !conn.isQuiet() }, "the close alert arrives")
 			err := echo(unwritten{t})
 			require.ErrorIs(t, err, transport.ErrClosedByServer, how+query)
 			require.True(t, script.IsBrokenConn(err), "its retry needs only a short backoff")

@@ -69,6 +69,7 @@ func TestErrorsAreClassifiedAndWrapped(t *testing.T) {
 		{&net.OpError{Op: "read", Err: errors.New("i/o timeout")}, maybeRan, errs.ErrUnavailable},
 		{tls.RecordHeaderError{Msg: "first record does not look like a TLS handshake", Conn: &net.TCPConn{}}, rejected, errs.ErrDenied},
 		{tls.RecordHeaderError{Msg: "oversized record received"}, maybeRan, errs.ErrUnavailable}, // the command was sent
+		{ErrClosedByServer, retryable, errs.ErrUnavailable},
 		{io.EOF, maybeRan, errs.ErrUnavailable},
 		{fmt.Errorf("wrapped: %w", io.ErrUnexpectedEOF), maybeRan, errs.ErrUnavailable},
 		{context.Canceled, maybeRan, errs.ErrUnavailable},
