@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"sync/atomic"
 	"syscall"
@@ -60,7 +59,7 @@ func (c *checkedConn) SetDeadline(t time.Time) error {
 // because an encoded command counts as one that may have run.
 func (c *checkedConn) SetWriteDeadline(t time.Time) error {
 	if c.isClosed.Load() {
-		return closedByServer(io.EOF)
+		return transport.ErrClosedIdle
 	}
 	return c.Conn.SetWriteDeadline(t)
 }
@@ -102,11 +101,7 @@ func (c *checkedConn) Close() error {
 // HELLO, so no other command has been sent.
 func (c *checkedConn) explain(err error) error {
 	if !c.hasReplied.Load() && script.IsBrokenConn(err) {
-		return closedByServer(err)
+		return fmt.Errorf("%w: %w", transport.ErrClosedByServer, err) // go-redis would strip a single %w
 	}
 	return err
-}
-
-func closedByServer(cause error) error {
-	return fmt.Errorf("%w: %w", transport.ErrClosedByServer, cause) // go-redis would strip a single %w
 }

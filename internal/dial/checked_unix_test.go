@@ -92,6 +92,7 @@ func TestConnectionThatIsClosedBeforeItsFirstReplyHasSentNoCommand(t *testing.T)
 	require.NoError(t, server.Close())
 	_, err := client.Read(make([]byte, 1))
 	require.ErrorIs(t, err, transport.ErrClosedByServer)
+	require.NotErrorIs(t, err, transport.ErrClosedIdle, "the next connection may fail too, so the retry needs a backoff")
 }
 
 // The close alert can't be sent then, and go-redis would pass that error on to Shutdown.
@@ -142,8 +143,8 @@ func TestClosedConnectionFailsItsCommandUnwrittenAndCausesNoHandshake(t *testing
 			conn := redistest.Receive(t, dialed, "it has connected").(*checkedConn)
 			redistest.Eventually(t, func() bool { return !conn.isQuiet() }, "the close alert arrives")
 			err := echo(unwritten{t})
-			require.ErrorIs(t, err, transport.ErrClosedByServer, how+query)
-			require.True(t, script.IsBrokenConn(err), "its retry needs only a short backoff")
+			require.ErrorIs(t, err, transport.ErrClosedIdle, how+query)
+			require.True(t, script.IsBrokenConn(err), "a read outside the batches is repeated")
 			stats := rdb.PoolStats()
 			require.Zero(t, stats.TotalConns+stats.PipelineStats.TotalConns, "it is discarded, and not replaced")
 		}

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"regexp"
 	"slices"
@@ -92,6 +93,9 @@ var ErrWrongScheme = errors.New("wrong URL scheme")
 
 // ErrClosedByServer matches the error of a connection that has found itself closed before a command was written to it.
 var ErrClosedByServer = errors.New("the server closed the connection before the command was sent")
+
+// ErrClosedIdle is ErrClosedByServer for a connection that has worked before. It says nothing about a new connection.
+var ErrClosedIdle = fmt.Errorf("%w: %w", ErrClosedByServer, io.EOF)
 
 // isTLSFailure reports whether the TLS handshake failed in a way that a retry won't fix.
 func isTLSFailure(err error) bool {

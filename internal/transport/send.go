@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -68,8 +69,28 @@ func (t *Transport) sendTo(ctx context.Context, s *server, c *script.Call, cmd *
 	return t.sendBatch(ctx, s, b).outcomeOf(cmd)
 }
 
-// sendBatch blocks until the commands of b have their results, and returns the batch in which they were sent: b or its leader.
+// sendBatch blocks until the commands of b have their results, and returns the batch in which they were sent.
+//
+// Without TLS, go-redis skips the idle connections that the server has closed. With TLS each of them fails a batch before it
+// is written. The commands then queue again at once, so that they cost no attempt, and a handshake still obeys the limits.
 func (t *Transport) sendBatch(ctx context.Context, s *server, b *batch) *batch {
+	unsent := *b
+	sent := t.sendBatchOnce(ctx, s, b)
+	for left := s.conns.total; left > 0 && allFailedWith(unsent.cmds, ErrClosedIdle); left-- {
+		for _, cmd := range unsent.cmds {
+			cmd.SetErr(nil)
+		}
+		sent = t.sendBatchOnce(ctx, s, new(unsent)) // followers may still read the last batch
+	}
+	return sent
+}
+
+func allFailedWith(cmds []redis.Cmder, target error) bool {
+	return !slices.ContainsFunc(cmds, func(cmd redis.Cmder) bool { return !errors.Is(cmd.Err(), target) })
+}
+
+// sendBatchOnce is sendBatch on one connection. It returns b or its leader.
+func (t *Transport) sendBatchOnce(ctx context.Context, s *server, b *batch) *batch {
 	s.enqueue(b)
 	if !s.await(b) {
 		b.cmds[len(b.cmds)-1].SetErr(ctx.Err())

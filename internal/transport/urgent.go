@@ -47,7 +47,7 @@ func (t *Transport) sendUrgently(ctx context.Context, s *server, calls []batched
 	for _, c := range calls {
 		b.cmds = append(b.cmds, commandOf(ctx, c.call, c.text, load))
 	}
-	t.sendBatch(ctx, s, b)
+	b = t.sendBatch(ctx, s, b)
 	var redirected []batched
 	for i, c := range calls {
 		switch got := b.outcomeOf(b.cmds[i].(*command)); {

@@ -1,0 +1,93 @@
+package transport
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+)
+
+// closableConn accepts no command once isClosed is set, like a TLS connection of package dial.
+type closableConn struct {
+	net.Conn
+	isClosed *atomic.Bool
+}
+
+func (c closableConn) SetWriteDeadline(t time.Time) error {
+	if c.isClosed.Load() {
+		return ErrClosedIdle
+	}
+	return c.Conn.SetWriteDeadline(t)
+}
+
+// withClosedConns returns a client whose pool is full of connections that the server has closed.
+func withClosedConns(t *testing.T) *redis.Client {
+	t.Helper()
+	const size = 8
+	var isClosed atomic.Bool
+	rdb := redistest.Start(t).Client(t, func(o *redis.Options) {
+		o.PoolSize, o.PipelinePoolSize = size, -1
+		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+			if err != nil || isClosed.Load() {
+				return conn, err
+			}
+			return closableConn{conn, &isClosed}, nil
+		}
+	})
+	conns := make([]*redis.Conn, size)
+	for i := range conns {
+		conns[i] = rdb.Conn()
+		require.NoError(t, conns[i].Ping(t.Context()).Err())
+	}
+	for _, conn := range conns {
+		require.NoError(t, conn.Close())
+	}
+	require.EqualValues(t, size, rdb.PoolStats().IdleConns)
+	isClosed.Store(true)
+	return rdb
+}
+
+// With an attempt and a backoff for each, they would outlast the timeout of a quorum's member, and much of a lease.
+func TestClosedIdleConnectionsCostNoAttempt(t *testing.T) {
+	t.Parallel()
+	count := script.NewCall(script.New("count", "return redis.call('INCRBY', KEYS[1], ARGV[1])"), []string{"n"}, "1")
+	for name, send := range map[string]func(context.Context, *Transport) []script.Reply{
+		"one call": func(ctx context.Context, tr *Transport) []script.Reply { return []script.Reply{tr.Once(ctx, count)} },
+		"renewals": func(ctx context.Context, tr *Transport) []script.Reply {
+			return tr.Batch(ctx, []script.Call{count, count}, redistest.Hang)
+		},
+		"many calls": func(ctx context.Context, tr *Transport) []script.Reply {
+			replies := make([]script.Reply, 100)
+			task.Each(len(replies), len(replies), func(i int) error {
+				replies[i] = tr.Once(ctx, count)
+				return nil
+			})
+			return replies
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			rdb, tasks := withClosedConns(t), task.NewGroup()
+			defer tasks.Wait()
+			defer tasks.Stop()
+			replies := send(t.Context(), New(rdb, Config{Log: slog.New(slog.DiscardHandler), Tasks: tasks, ReadTimeout: redistest.Hang}))
+			var want, got []int64
+			for i, r := range replies {
+				require.NoError(t, r.Err)
+				require.False(t, r.Resent, "a missing lock would count as released")
+				want, got = append(want, int64(i+1)), append(got, r.Val.(int64))
+			}
+			require.ElementsMatch(t, want, got, "each has run once")
+		})
+	}
+}
