@@ -27,11 +27,11 @@
 //
 // # The way of a command
 //
-// A command goes down through these steps once, and its result comes back up through them:
+// A command goes down through these steps, and its result comes back up through them:
 //
 //	attempt.go   Once chooses the script's text, loads it after NOSCRIPT, and builds the Reply.
 //	             urgent.go does that for Batch, and read.go for a query.
-//	send.go      finds the server, makes the batch, and follows a redirection.
+//	send.go      finds the server, makes the batch, follows a redirection, and skips closed idle connections.
 //	queue.go     holds the batch until it may leave. pause.go decides when, and route.go on which connection.
 //	write.go     hands the batch to go-redis, with its timeout and its WAIT or HELLO.
 //

@@ -71,12 +71,14 @@ func (t *Transport) sendTo(ctx context.Context, s *server, c *script.Call, cmd *
 
 // sendBatch blocks until the commands of b have their results, and returns the batch in which they were sent.
 //
-// Without TLS, go-redis skips the idle connections that the server has closed. With TLS each of them fails a batch before it
-// is written. The commands then queue again at once, so that they cost no attempt, and a handshake still obeys the limits.
+// Without TLS, go-redis skips the idle connections that the server has closed. A checked TLS connection of package dial
+// fails its batch instead, before it is written. The commands then queue again at once, so that such a connection costs
+// no attempt, and a handshake still obeys the limits. But go-redis first retries a batch of plain reads by itself.
 func (t *Transport) sendBatch(ctx context.Context, s *server, b *batch) *batch {
 	unsent := *b
 	sent := t.sendBatchOnce(ctx, s, b)
-	for left := s.conns.total; left > 0 && allFailedWith(unsent.cmds, ErrClosedIdle); left-- {
+	for left := s.conns.total; left > 0 && allFailedWith(unsent.cmds, ErrClosedIdle) && ctx.Err() == nil; left-- {
+		t.failed(ErrClosedIdle)
 		for _, cmd := range unsent.cmds {
 			cmd.SetErr(nil)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
@@ -29,8 +30,8 @@ func (c closableConn) SetWriteDeadline(t time.Time) error {
 	return c.Conn.SetWriteDeadline(t)
 }
 
-// withClosedConns returns a client whose pool is full of connections that the server has closed.
-func withClosedConns(t *testing.T) *redis.Client {
+// withClosedConns returns a transport whose pool is full of connections that the server has closed.
+func withClosedConns(t *testing.T, cfg Config) *Transport {
 	t.Helper()
 	const size = 8
 	var isClosed atomic.Bool
@@ -54,22 +55,30 @@ func withClosedConns(t *testing.T) *redis.Client {
 	}
 	require.EqualValues(t, size, rdb.PoolStats().IdleConns)
 	isClosed.Store(true)
-	return rdb
+	cfg.Log, cfg.Tasks, cfg.ReadTimeout = slog.New(slog.DiscardHandler), task.NewGroup(), redistest.Hang
+	t.Cleanup(func() {
+		cfg.Tasks.Stop()
+		cfg.Tasks.Wait()
+	})
+	return New(rdb, cfg)
 }
+
+var increment = script.NewCall(script.New("increment", "return redis.call('INCRBY', KEYS[1], ARGV[1])"), []string{"n"}, "1")
 
 // With an attempt and a backoff for each, they would outlast the timeout of a quorum's member, and much of a lease.
 func TestClosedIdleConnectionsCostNoAttempt(t *testing.T) {
 	t.Parallel()
-	count := script.NewCall(script.New("count", "return redis.call('INCRBY', KEYS[1], ARGV[1])"), []string{"n"}, "1")
 	for name, send := range map[string]func(context.Context, *Transport) []script.Reply{
-		"one call": func(ctx context.Context, tr *Transport) []script.Reply { return []script.Reply{tr.Once(ctx, count)} },
+		"one call": func(ctx context.Context, tr *Transport) []script.Reply {
+			return []script.Reply{tr.Once(ctx, increment)}
+		},
 		"renewals": func(ctx context.Context, tr *Transport) []script.Reply {
-			return tr.Batch(ctx, []script.Call{count, count}, redistest.Hang)
+			return tr.Batch(ctx, []script.Call{increment, increment}, redistest.Hang)
 		},
 		"many calls": func(ctx context.Context, tr *Transport) []script.Reply {
 			replies := make([]script.Reply, 100)
 			task.Each(len(replies), len(replies), func(i int) error {
-				replies[i] = tr.Once(ctx, count)
+				replies[i] = tr.Once(ctx, increment)
 				return nil
 			})
 			return replies
@@ -77,10 +86,7 @@ func TestClosedIdleConnectionsCostNoAttempt(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			rdb, tasks := withClosedConns(t), task.NewGroup()
-			defer tasks.Wait()
-			defer tasks.Stop()
-			replies := send(t.Context(), New(rdb, Config{Log: slog.New(slog.DiscardHandler), Tasks: tasks, ReadTimeout: redistest.Hang}))
+			replies := send(t.Context(), withClosedConns(t, Config{}))
 			var want, got []int64
 			for i, r := range replies {
 				require.NoError(t, r.Err)
@@ -90,4 +96,25 @@ func TestClosedIdleConnectionsCostNoAttempt(t *testing.T) {
 			require.ElementsMatch(t, want, got, "each has run once")
 		})
 	}
+}
+
+func TestRenewalAfterClosedIdleConnectionsHasItsOwnWaitAndReportsTheDisconnect(t *testing.T) {
+	t.Parallel()
+	var wasDisconnected atomic.Bool
+	cfg := Config{Recovered: wasDisconnected.Store}
+	cfg.Replicas.N, cfg.Replicas.Timeout = 1, time.Millisecond
+	renewal := increment.Replicated(func(any) bool { return true })
+	replies := withClosedConns(t, cfg).Batch(t.Context(), []script.Call{renewal}, redistest.Hang)
+	require.ErrorIs(t, replies[0].Err, errs.ErrNotReplicated, "the server has no replica")
+	require.True(t, wasDisconnected.Load(), "the subscription may lead to an old primary")
+}
+
+func TestCanceledReadIsNotQueuedAgain(t *testing.T) {
+	t.Parallel()
+	tr := withClosedConns(t, Config{})
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	get := redis.NewStringCmd(ctx, "get", "n")
+	tr.sendRead(ctx, tr.serverOf("n"), false, get)
+	require.ErrorIs(t, get.Err(), ErrClosedIdle)
 }
