@@ -31,6 +31,8 @@ import (
 type checkedConn struct {
 	net.Conn   // not a *tls.Conn, whose NetConn leads to the socket
 	socket     syscall.RawConn
+	peek       func(fd uintptr) // sets isEmpty; a closure for each check would allocate
+	isEmpty    atomic.Bool
 	hasReplied atomic.Bool
 	isClosed   atomic.Bool // by the server
 }
@@ -41,7 +43,13 @@ func withIdleCheck(conn *tls.Conn, plain net.Conn) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &checkedConn{Conn: conn, socket: socket}, nil
+	c := &checkedConn{Conn: conn, socket: socket}
+	c.peek = func(fd uintptr) {
+		var first [1]byte
+		_, _, err := syscall.Recvfrom(int(fd), first[:], syscall.MSG_PEEK)
+		c.isEmpty.Store(errors.Is(err, syscall.EAGAIN))
+	}
+	return c, nil
 }
 
 // SetDeadline implements net.Conn. go-redis calls it only to check an idle connection, and so never for a subscription.
@@ -65,14 +73,7 @@ func (c *checkedConn) SetWriteDeadline(t time.Time) error {
 }
 
 // isQuiet reports whether the socket is open and has no input. It doesn't block, because no socket of package net does.
-func (c *checkedConn) isQuiet() bool {
-	var peekErr error
-	err := c.socket.Control(func(fd uintptr) {
-		var first [1]byte
-		_, _, peekErr = syscall.Recvfrom(int(fd), first[:], syscall.MSG_PEEK)
-	})
-	return err == nil && errors.Is(peekErr, syscall.EAGAIN)
-}
+func (c *checkedConn) isQuiet() bool { return c.socket.Control(c.peek) == nil && c.isEmpty.Load() }
 
 // Read implements net.Conn.
 func (c *checkedConn) Read(p []byte) (int, error) {
