@@ -14,14 +14,15 @@ import (
 // Once implements script.Transport.
 func (t *Transport) Once(ctx context.Context, c script.Call) script.Reply {
 	if c.Timeout > 0 {
-		return t.onceWithShortTimeout(ctx, c)
+		return t.onceWithShortTimeout(ctx, &c)
 	}
 	return t.once(ctx, &c)
 }
 
 // onceWithShortTimeout is Once for a call that has its own timeout. A late attempt goes on in the background, so that it
 // keeps its connection.
-func (t *Transport) onceWithShortTimeout(ctx context.Context, c script.Call) script.Reply {
+func (t *Transport) onceWithShortTimeout(ctx context.Context, call *script.Call) script.Reply {
+	c := *call // only this copy escapes to the heap
 	sentAt := time.Now()
 	bound, cancel := context.WithTimeout(ctx, c.Timeout) // it interrupts dialing, but not reading
 	defer cancel()
@@ -39,7 +40,7 @@ func (t *Transport) once(ctx context.Context, c *script.Call) script.Reply {
 	}
 	got := t.runOnPrimary(ctx, c, text, false)
 	if isNoScript(got.err) {
-		got = t.runOnPrimary(ctx, c, text, true).after(got)
+		got = t.runWithSource(ctx, c, text, &got)
 	}
 	took := time.Since(sentAt)
 	t.inline.lastWasFast.Store(got.err == nil && took < fastReply)
@@ -49,14 +50,16 @@ func (t *Transport) once(ctx context.Context, c *script.Call) script.Reply {
 	return t.reply(ctx, c, sentAt, got)
 }
 
+// runWithSource repeats a command that has failed with NOSCRIPT.
+func (t *Transport) runWithSource(ctx context.Context, c *script.Call, text script.Text, earlier *outcome) outcome {
+	return t.runOnPrimary(ctx, c, text, true).after(*earlier)
+}
+
 // runOnPrimary runs one command of a call, and fails if the server has only ever been a replica. With load it sends the
 // script's source.
 func (t *Transport) runOnPrimary(ctx context.Context, c *script.Call, text script.Text, load bool) outcome {
 	if c.IsReadOnly && (t.knownRole() != roleHidden || t.readsFromReplicas()) {
-		ctx, cancel := t.sendContext(ctx)
-		defer cancel()
-		cmd := commandOf(ctx, c, text, load)
-		return result(cmd, t.read(ctx, c.Keys[0], cmd))
+		return t.runAsRead(ctx, c, text, load)
 	}
 	if t.knownRole() == roleReplica {
 		if err := t.refuseReplica(ctx); err != nil {
@@ -69,6 +72,14 @@ func (t *Transport) runOnPrimary(ctx context.Context, c *script.Call, text scrip
 		got.err = t.refuseReplica(ctx) // the script ran, possibly on a primary, so after an error the caller must undo it
 	}
 	return got
+}
+
+// runAsRead is runOnPrimary for a script that only reads.
+func (t *Transport) runAsRead(ctx context.Context, c *script.Call, text script.Text, load bool) outcome {
+	ctx, cancel := t.sendContext(ctx)
+	defer cancel()
+	cmd := commandOf(ctx, c, text, load)
+	return result(cmd, t.read(ctx, c.Keys[0], cmd))
 }
 
 // reply builds the Reply of one attempt and updates the server's health.

@@ -26,10 +26,15 @@ func (t *Transport) send(ctx context.Context, c *script.Call, text script.Text, 
 		}()
 	}
 	got = t.sendTo(ctx, s, c, commandOf(ctx, c, text, load))
+	return t.followRedirection(ctx, s, c, text, load, &got)
+}
+
+// followRedirection sends the command of c to the node to which s has redirected it. Without a redirection it returns got.
+func (t *Transport) followRedirection(ctx context.Context, s *server, c *script.Call, text script.Text, load bool, got *outcome) outcome {
 	if node, first := t.redirection(ctx, s, got.err); node != nil {
-		return t.sendTo(ctx, t.serverAt(node), c, commandOf(ctx, c, text, load), first...).after(got)
+		return t.sendTo(ctx, t.serverAt(node), c, commandOf(ctx, c, text, load), first...).after(*got)
 	}
-	return got
+	return *got
 }
 
 // locate returns the server of a call. It loads a cluster's topology if WAIT needs the node.
@@ -103,12 +108,19 @@ func (t *Transport) sendBatchOnce(ctx context.Context, s *server, b *batch) *bat
 	}
 	defer s.finish(b) // even if a hook panics
 	if len(b.followers) > 0 {
-		b.cmds = slices.Grow(b.cmds, len(b.followers)+1) // and WAIT
-		for _, follower := range b.followers {
-			b.cmds = append(b.cmds, follower.cmds...)
-			b.asksRole, b.needsNode = b.asksRole || follower.asksRole, b.needsNode || follower.needsNode
-		}
+		b.mergeFollowers()
 	}
 	t.write(ctx, s, b)
 	return b
+}
+
+// mergeFollowers adds the commands of the followers to b. Inlined, it would enlarge a frame above go-redis; see doc.go.
+//
+//go:noinline
+func (b *batch) mergeFollowers() {
+	b.cmds = slices.Grow(b.cmds, len(b.followers)+1) // and WAIT
+	for _, follower := range b.followers {
+		b.cmds = append(b.cmds, follower.cmds...)
+		b.asksRole, b.needsNode = b.asksRole || follower.asksRole, b.needsNode || follower.needsNode
+	}
 }
