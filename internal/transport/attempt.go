@@ -22,7 +22,7 @@ func (t *Transport) Once(ctx context.Context, c script.Call) script.Reply {
 // onceWithShortTimeout is Once for a call that has its own timeout. A late attempt goes on in the background, so that it
 // keeps its connection.
 func (t *Transport) onceWithShortTimeout(ctx context.Context, call *script.Call) script.Reply {
-	c := *call // only this copy escapes to the heap
+	c := *call // capturing call would move Once's argument to the heap, even without a timeout
 	sentAt := time.Now()
 	bound, cancel := context.WithTimeout(ctx, c.Timeout) // it interrupts dialing, but not reading
 	defer cancel()
@@ -50,7 +50,8 @@ func (t *Transport) once(ctx context.Context, c *script.Call) script.Reply {
 	return t.reply(ctx, c, sentAt, got)
 }
 
-// runWithSource repeats a command that has failed with NOSCRIPT.
+// runWithSource retries a command with the script's source after NOSCRIPT. It is separate, and takes a pointer, to keep its
+// caller's frame small; see doc.go.
 func (t *Transport) runWithSource(ctx context.Context, c *script.Call, text script.Text, earlier *outcome) outcome {
 	return t.runOnPrimary(ctx, c, text, true).after(*earlier)
 }
@@ -74,7 +75,7 @@ func (t *Transport) runOnPrimary(ctx context.Context, c *script.Call, text scrip
 	return got
 }
 
-// runAsRead is runOnPrimary for a script that only reads.
+// runAsRead sends a read-only script through Transport.read.
 func (t *Transport) runAsRead(ctx context.Context, c *script.Call, text script.Text, load bool) outcome {
 	ctx, cancel := t.sendContext(ctx)
 	defer cancel()

@@ -35,8 +35,9 @@
 //	queue.go     holds the batch until it may leave. pause.go decides when, and route.go on which connection.
 //	write.go     hands the batch to go-redis, with its timeout and its WAIT or HELLO.
 //
-// These steps keep their rare cases in separate functions, so that their frames are small. Together with go-redis and TLS
-// they nearly fill the 8 KB stack of a lock's sender, and a CPU profile shows runtime.copystack if they outgrow it.
+// A lock's sender grows its stack to 8 KB in advance (growStack in package lock). These steps, go-redis and TLS nearly fill
+// that stack, so the steps keep their frames small by leaving other cases to separate functions. If the stack has to grow
+// again, a CPU profile shows runtime.copystack.
 //
 // A command is sent at once, and alone, while few batches are in flight. Further commands collect in batches that are
 // spread over the round trip, so they don't wait for a reply. A batch leaves only when go-redis has a connection for it,

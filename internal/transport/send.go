@@ -30,6 +30,7 @@ func (t *Transport) send(ctx context.Context, c *script.Call, text script.Text, 
 }
 
 // followRedirection sends the command of c to the node to which s has redirected it. Without a redirection it returns got.
+// It is separate, and takes a pointer, to keep its caller's frame small; see doc.go.
 func (t *Transport) followRedirection(ctx context.Context, s *server, c *script.Call, text script.Text, load bool, got *outcome) outcome {
 	if node, first := t.redirection(ctx, s, got.err); node != nil {
 		return t.sendTo(ctx, t.serverAt(node), c, commandOf(ctx, c, text, load), first...).after(*got)
@@ -114,7 +115,7 @@ func (t *Transport) sendBatchOnce(ctx context.Context, s *server, b *batch) *bat
 	return b
 }
 
-// mergeFollowers adds the commands of the followers to b. Inlined, it would enlarge a frame above go-redis; see doc.go.
+// mergeFollowers adds the commands and needs of the followers to b. Inlining would enlarge its caller's frame; see doc.go.
 //
 //go:noinline
 func (b *batch) mergeFollowers() {
