@@ -194,11 +194,13 @@ func (r *round) median(of func(sample) time.Duration) sample {
 	return r.samples[(len(r.samples)-1)/2]
 }
 
-// recordFailure records a round in which a quarter of the callers were late, while a usual reply takes half the time of a
-// usual caller.
+// hasManyLate reports whether at least a quarter of the callers were late.
+func (r *round) hasManyLate() bool { return 4*r.late >= len(r.samples) }
+
+// recordFailure records a round in which many callers were late, while a usual reply takes half the time of a usual caller.
 func (w *window) recordFailure(now time.Time, latency, budget time.Duration) {
 	tooSlow := min(max(budget/2, queueTime), maxLatency)
-	if 4*w.round.late >= len(w.round.samples) && latency > tooSlow {
+	if w.round.hasManyLate() && latency > tooSlow {
 		w.tooSlow, w.failedAt = tooSlow, now
 	}
 }
@@ -270,8 +272,12 @@ func (w *window) recordDoubt(now time.Time, usual sample, budget time.Duration, 
 }
 
 // wasFalseAlarm reports whether replies have become much faster before a lower limit could take effect. The slow ones
-// then waited for a stall to end or for a connection. In an overload, each command waits longer than the previous one.
+// then waited for a stall to end or for a connection. In an overload, each command waits longer than the previous one,
+// until MaxInFlight is reached. From then on replies can become faster although the overload goes on.
 func (w *window) wasFalseAlarm(usual sample) bool {
+	if usual.inFlight >= MaxInFlight && w.round.hasManyLate() && !w.isPrompt(usual.latency) {
+		return false
+	}
 	return w.mode == draining && usual.limit == MaxInFlight && !usual.timedOut && 2*usual.latency < w.slow.latency
 }
 

@@ -25,6 +25,15 @@ func (r *windowRun) offer(d time.Duration, demand int, budget time.Duration, lat
 	}
 }
 
+// playRound plays one round in which all replies are like s.
+func (r *windowRun) playRound(s sample) {
+	r.round = round{}
+	for range 2 {
+		r.now = r.now.Add(roundTime)
+		r.observe(r.now, s)
+	}
+}
+
 func away(d time.Duration) func(int) time.Duration { return func(int) time.Duration { return d } }
 
 func overloaded(inFlight int) time.Duration { return time.Duration(1+inFlight) * time.Millisecond }
@@ -128,15 +137,9 @@ func TestEndOfAStallLeavesTheWindowOpen(t *testing.T) {
 	const distance, stall = 150 * time.Millisecond, 800 * time.Millisecond
 	r := newWindowRun()
 	r.offer(5*time.Second, 50, time.Second, away(distance))
-	r.round = round{}
-	for range 2 { // the replies arrive within one round
-		r.now = r.now.Add(roundTime)
-		r.observe(r.now, sample{load: load{50, r.limit}, latency: stall, budget: time.Second})
-	}
-	for range 2 { // these were sent before the stall's replies arrived
-		r.now = r.now.Add(roundTime)
-		r.observe(r.now, sample{load: load{200, MaxInFlight}, latency: distance, budget: time.Second})
-	}
+	r.playRound(sample{load: load{50, r.limit}, latency: stall, budget: time.Second})
+	// These were sent before the stall's replies arrived.
+	r.playRound(sample{load: load{200, MaxInFlight}, latency: distance, budget: time.Second})
 	require.Equal(t, open, r.mode)
 }
 
@@ -148,4 +151,25 @@ func TestJitterOfADistantServerDoesNotSlowTheRecovery(t *testing.T) {
 	r.offer(3*time.Second, MaxInFlight, 2*time.Second, away(3*time.Second))
 	r.offer(10*usual, 60, 2*time.Second, away(usual))
 	require.GreaterOrEqual(t, r.limit, 60)
+}
+
+func TestFasterRepliesReopenTheWindowUnlessItIsFullOfLateCallers(t *testing.T) {
+	const faster = 60 * time.Millisecond
+	full := load{MaxInFlight, MaxInFlight}
+	for name, c := range map[string]struct {
+		next sample
+		want windowMode
+	}{
+		"overload":       {sample{load: full, latency: faster, isMissed: true}, draining},
+		"served callers": {sample{load: full, latency: faster}, open},
+		"prompt replies": {sample{load: full, latency: time.Millisecond, isMissed: true}, open},
+		"room left":      {sample{load: load{300, MaxInFlight}, latency: faster, isMissed: true}, open},
+	} {
+		r := newWindowRun()
+		r.playRound(sample{load: full, latency: 150 * time.Millisecond, budget: usualBudget, isMissed: true})
+		require.Equal(t, draining, r.mode)
+		c.next.budget = usualBudget
+		r.playRound(c.next)
+		require.Equal(t, c.want, r.mode, name)
+	}
 }
