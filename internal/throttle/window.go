@@ -19,6 +19,8 @@ const (
 	// farTime is how long the limit must have been one before a window of a fleet accepts a far distance. A link that has
 	// become steadily that slow is then served again. One whose round trip keeps varying may not be.
 	farTime = 7 * time.Second
+	// recentTime is the time constant of the average latency. Within farTime, the average comes close to any lasting rise.
+	recentTime = 3 * time.Second
 	// fewInFlight is a load that is too small to be the cause of a queue in the server.
 	fewInFlight = 8
 )
@@ -72,6 +74,7 @@ type window struct {
 	queuedAt time.Time     // the end of the last round in which commands waited in the server
 	// doubtedAt is the end of the last round that had a limit above one, or that refuted a far distance.
 	doubtedAt time.Time
+	recent    time.Duration // the average latency of the last few seconds
 }
 
 // load is the state of a window just after a turn has started.
@@ -217,13 +220,13 @@ func (w *window) endRound(now time.Time) {
 	w.recordFailure(now, usual.latency, budget)
 	isFailing, isSlow := w.isFailing(now, usual.latency), w.isSlow(usual.latency)
 	isQueued := isFailing || !w.isPrompt(usual.latency)
-	w.learnFrom(usual)
+	w.learnFrom(now, usual)
 	if isQueued {
 		w.queuedAt, w.queuedPace = now, w.pace
 		w.pace -= w.pace / 8 // only a busy server shows that it has become slower
 	}
 	w.recordDoubt(now, usual, budget, isSlow)
-	mayBeDistance := !w.isFar(usual.latency, budget) || now.Sub(w.doubtedAt) > farTime
+	mayBeDistance := !w.isFar(usual.latency, budget) || now.Sub(w.doubtedAt) > farTime && !w.hasJustRisen(usual.latency)
 	isDoubtful := isFailing || w.mode == paced && usual.latency > budget/2
 	switch {
 	case !isFailing && w.mode == open && (!isSlow || usual.latency <= maxLatency):
@@ -246,19 +249,25 @@ func (w *window) endRound(now time.Time) {
 	}
 }
 
-// learnFrom updates the pace and the distance from the median reply of a round.
-func (w *window) learnFrom(usual sample) {
+// learnFrom updates the pace and the latencies from the median reply of a round.
+func (w *window) learnFrom(now time.Time, usual sample) {
 	if usual.timedOut {
 		return
 	}
 	w.pace = max(w.pace, float64(usual.inFlight)/max(usual.latency, time.Microsecond).Seconds())
 	w.distance = min(w.distance, usual.latency)
+	covered := now.Sub(w.round.began) + usual.latency // rounds on a slow link are longer, and count for more
+	w.recent += time.Duration(float64(usual.latency-w.recent) * min(covered.Seconds()/recentTime.Seconds(), 1))
 }
 
 // isFar reports whether a latency needs farTime of evidence to count as distance.
 func (w *window) isFar(latency, budget time.Duration) bool {
 	return w.hasRateZero && latency > budget/5
 }
+
+// hasJustRisen reports whether a latency is well above the recent ones. The clients of a fleet reach farTime at almost the
+// same time. The first ones then send more, and the others must not accept that longer queue as their distance.
+func (w *window) hasJustRisen(latency time.Duration) bool { return latency > w.recent+w.recent/8 }
 
 // recordDoubt records what a round says against a far distance. If replies have become slower still without much
 // load from this client, the distance was the queue of others.

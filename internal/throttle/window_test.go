@@ -173,3 +173,16 @@ func TestFasterRepliesReopenTheWindowUnlessItIsFullOfLateCallers(t *testing.T) {
 		require.Equal(t, c.want, r.mode, name)
 	}
 }
+
+// Just before farTime is over, other clients of the fleet accept their distance and send more.
+func TestFleetAcceptsARiseInLatencyOnlyIfItLasts(t *testing.T) {
+	const before, after = 50 * time.Millisecond, 85 * time.Millisecond
+	r := newWindowRun()
+	r.hasRateZero = true
+	r.playRound(sample{load: load{2, MaxInFlight}, latency: usualBudget, budget: usualBudget, isMissed: true})
+	r.offer(farTime-time.Second/2, 10, usualBudget, away(before))
+	r.offer(2*time.Second, 10, usualBudget, away(after))
+	require.Equal(t, 1, r.limit)
+	r.offer(farTime-2*time.Second, 10, usualBudget, away(after))
+	require.GreaterOrEqual(t, r.limit, 10)
+}
