@@ -64,6 +64,8 @@ func TestMultiGetsItsTurnAtMembersThatAreAlwaysBusy(t *testing.T) {
 	})
 }
 
+// Even a round that isn't patient holds members for about ten round trips, and all ten calls may go before one caller. Their
+// links are fast, so that this sum can't be mistaken for a patient wait.
 func TestMemberThatIsHeldForMinutesHardlyDelaysCallersOfTheOthers(t *testing.T) {
 	play(t, func(s scene) {
 		const hold = 200 * time.Millisecond
@@ -71,13 +73,13 @@ func TestMemberThatIsHeldForMinutesHardlyDelaysCallersOfTheOthers(t *testing.T) 
 		stop := s.keepBusy(hold, "m-0", "m-1")
 		var calls sync.WaitGroup
 		for range 10 {
-			c := s.party()
+			c := s.Client(s.Dial(0, bubble.RoundTrip/4))
 			calls.Go(func() {
-				assert.ErrorIs(s, c.MultiLock(c.members(wrappers["plain"], 3)...).Do(s.Ctx, nothing, holdfast.Wait(5*time.Second)), holdfast.ErrNotAcquired)
+				assert.ErrorIs(s, c.MultiLock(c.Lock("m-0"), c.Lock("m-1"), c.Lock("m-2")).Do(s.Ctx, nothing, holdfast.Wait(5*time.Second)), holdfast.ErrNotAcquired)
 			})
 		}
 		calls.Wait()
-		require.Less(s, stop(), 2*hold)
+		require.Less(s, stop(), hold*3/2)
 	})
 }
 
