@@ -17,7 +17,7 @@ const (
 	// calmTime is how long after the last sign of an overload it counts as over.
 	calmTime = time.Second
 	// farTime is how long the limit must have been one before a window of a fleet accepts a far distance. A link that has
-	// become steadily that slow is then served again. One whose round trip keeps varying may not be.
+	// become steadily that slow is then served again. One whose round trip keeps varying or rising may not be.
 	farTime = 7 * time.Second
 	// recentTime is the time constant of the average latency. Within farTime, the average comes close to any lasting rise.
 	recentTime = 3 * time.Second
@@ -75,6 +75,7 @@ type window struct {
 	// doubtedAt is the end of the last round that had a limit above one, or that refuted a far distance.
 	doubtedAt time.Time
 	recent    time.Duration // the average latency of the last few seconds
+	recentAt  time.Time     // when it was updated
 }
 
 // load is the state of a window just after a turn has started.
@@ -226,7 +227,8 @@ func (w *window) endRound(now time.Time) {
 		w.pace -= w.pace / 8 // only a busy server shows that it has become slower
 	}
 	w.recordDoubt(now, usual, budget, isSlow)
-	mayBeDistance := !w.isFar(usual.latency, budget) || now.Sub(w.doubtedAt) > farTime && !w.hasJustRisen(usual.latency)
+	hasLasted := now.Sub(w.doubtedAt) > farTime && !w.hasJustRisen(usual.latency)
+	mayBeDistance := !w.isFar(usual.latency, budget) || hasLasted
 	isDoubtful := isFailing || w.mode == paced && usual.latency > budget/2
 	switch {
 	case !isFailing && w.mode == open && (!isSlow || usual.latency <= maxLatency):
@@ -256,8 +258,8 @@ func (w *window) learnFrom(now time.Time, usual sample) {
 	}
 	w.pace = max(w.pace, float64(usual.inFlight)/max(usual.latency, time.Microsecond).Seconds())
 	w.distance = min(w.distance, usual.latency)
-	covered := now.Sub(w.round.began) + usual.latency // rounds on a slow link are longer, and count for more
-	w.recent += time.Duration(float64(usual.latency-w.recent) * min(covered.Seconds()/recentTime.Seconds(), 1))
+	weight := min(now.Sub(w.recentAt).Seconds()/recentTime.Seconds(), 1)
+	w.recent, w.recentAt = w.recent+time.Duration(weight*float64(usual.latency-w.recent)), now
 }
 
 // isFar reports whether a latency needs farTime of evidence to count as distance.
@@ -282,7 +284,8 @@ func (w *window) recordDoubt(now time.Time, usual sample, budget time.Duration, 
 
 // wasFalseAlarm reports whether replies have become much faster before a lower limit could take effect. The slow ones
 // then waited for a stall to end or for a connection. In an overload, each command waits longer than the previous one,
-// until MaxInFlight is reached. From then on replies can become faster although the overload goes on.
+// until MaxInFlight is reached. From then on replies can become faster although the overload goes on. So a full window is no
+// false alarm if many callers are late and replies aren't prompt. Late callers alone also follow a stall of a distant server.
 func (w *window) wasFalseAlarm(usual sample) bool {
 	if usual.inFlight >= MaxInFlight && w.round.hasManyLate() && !w.isPrompt(usual.latency) {
 		return false

@@ -174,15 +174,30 @@ func TestFasterRepliesReopenTheWindowUnlessItIsFullOfLateCallers(t *testing.T) {
 	}
 }
 
-// Just before farTime is over, other clients of the fleet accept their distance and send more.
-func TestFleetAcceptsARiseInLatencyOnlyIfItLasts(t *testing.T) {
-	const before, after = 50 * time.Millisecond, 85 * time.Millisecond
+// newFailedFleetRun returns a window with the rate 0 whose limit has just fallen to one.
+func newFailedFleetRun() *windowRun {
 	r := newWindowRun()
 	r.hasRateZero = true
 	r.playRound(sample{load: load{2, MaxInFlight}, latency: usualBudget, budget: usualBudget, isMissed: true})
+	return r
+}
+
+// Just before farTime is over, other clients of the fleet accept their distance and send more.
+func TestFleetAcceptsARiseInLatencyOnlyIfItLasts(t *testing.T) {
+	const before, after = 50 * time.Millisecond, 85 * time.Millisecond
+	r := newFailedFleetRun()
 	r.offer(farTime-time.Second/2, 10, usualBudget, away(before))
 	r.offer(2*time.Second, 10, usualBudget, away(after))
 	require.Equal(t, 1, r.limit)
 	r.offer(farTime-2*time.Second, 10, usualBudget, away(after))
 	require.GreaterOrEqual(t, r.limit, 10)
+}
+
+func TestPausesBetweenCallsDoNotDelayAFarDistance(t *testing.T) {
+	const distance, pause = 85 * time.Millisecond, 700 * time.Millisecond
+	r := newFailedFleetRun()
+	for end := r.now.Add(farTime + 2*time.Second); r.now.Before(end); r.now = r.now.Add(pause) {
+		r.offer(3*distance, 10, usualBudget, away(distance))
+	}
+	require.Equal(t, distance, r.distance)
 }

@@ -64,8 +64,8 @@ func TestMultiGetsItsTurnAtMembersThatAreAlwaysBusy(t *testing.T) {
 	})
 }
 
-// Even a round that isn't patient holds members for about ten round trips, and all ten calls may go before one caller. Their
-// links are fast, so that this sum can't be mistaken for a patient wait.
+// The ten multi locks use fast links. Even a round that isn't patient holds members for about ten round trips, and those
+// holds could otherwise add up to as much as one patient wait.
 func TestMemberThatIsHeldForMinutesHardlyDelaysCallersOfTheOthers(t *testing.T) {
 	play(t, func(s scene) {
 		const hold = 200 * time.Millisecond
