@@ -227,7 +227,7 @@ func (w *window) endRound(now time.Time) {
 		w.pace -= w.pace / 8 // only a busy server shows that it has become slower
 	}
 	w.recordDoubt(now, usual, budget, isSlow)
-	hasLasted := now.Sub(w.doubtedAt) > farTime && !w.hasJustRisen(usual.latency)
+	hasLasted := now.Sub(w.doubtedAt) > farTime && !w.hasJustRisen(now, usual.latency)
 	mayBeDistance := !w.isFar(usual.latency, budget) || hasLasted
 	isDoubtful := isFailing || w.mode == paced && usual.latency > budget/2
 	switch {
@@ -267,9 +267,12 @@ func (w *window) isFar(latency, budget time.Duration) bool {
 	return w.hasRateZero && latency > budget/5
 }
 
-// hasJustRisen reports whether a latency is well above the recent ones. The clients of a fleet reach farTime at almost the
-// same time. The first ones then send more, and the others must not accept that longer queue as their distance.
-func (w *window) hasJustRisen(latency time.Duration) bool { return latency > w.recent+w.recent/8 }
+// hasJustRisen reports whether a latency is well above the recent ones, and hasn't been steady for calmTime. The clients of a
+// fleet reach farTime at almost the same time. The first ones then send more, and the others must not accept that longer
+// queue as their distance.
+func (w *window) hasJustRisen(now time.Time, latency time.Duration) bool {
+	return latency > w.recent+w.recent/8 && now.Sub(w.slowAt) <= calmTime
+}
 
 // recordDoubt records what a round says against a far distance. If replies have become slower still without much
 // load from this client, the distance was the queue of others.
@@ -284,13 +287,14 @@ func (w *window) recordDoubt(now time.Time, usual sample, budget time.Duration, 
 
 // wasFalseAlarm reports whether replies have become much faster before a lower limit could take effect. The slow ones
 // then waited for a stall to end or for a connection. In an overload, each command waits longer than the previous one,
-// until MaxInFlight is reached. From then on replies can become faster although the overload goes on. So a full window is no
-// false alarm if many callers are late and replies aren't prompt. Late callers alone also follow a stall of a distant server.
+// until MaxInFlight is reached. From then on replies can become almost three times as fast although the overload goes on. So a
+// full window needs more evidence if many callers are late and replies aren't prompt. Late callers alone also follow a stall.
 func (w *window) wasFalseAlarm(usual sample) bool {
+	speedup := time.Duration(2)
 	if usual.inFlight >= MaxInFlight && w.round.hasManyLate() && !w.isPrompt(usual.latency) {
-		return false
+		speedup = 4
 	}
-	return w.mode == draining && usual.limit == MaxInFlight && !usual.timedOut && 2*usual.latency < w.slow.latency
+	return w.mode == draining && usual.limit == MaxInFlight && !usual.timedOut && speedup*usual.latency < w.slow.latency
 }
 
 // showsDistance reports whether less load has left the latency as it was. In doubt, the queues of other clients get

@@ -163,6 +163,7 @@ func TestFasterRepliesReopenTheWindowUnlessItIsFullOfLateCallers(t *testing.T) {
 		"overload":       {sample{load: full, latency: faster, isMissed: true}, draining},
 		"served callers": {sample{load: full, latency: faster}, open},
 		"prompt replies": {sample{load: full, latency: time.Millisecond, isMissed: true}, open},
+		"end of a stall": {sample{load: full, latency: faster / 2, isMissed: true}, open},
 		"room left":      {sample{load: load{300, MaxInFlight}, latency: faster, isMissed: true}, open},
 	} {
 		r := newWindowRun()
@@ -187,9 +188,9 @@ func TestFleetAcceptsARiseInLatencyOnlyIfItLasts(t *testing.T) {
 	const before, after = 50 * time.Millisecond, 85 * time.Millisecond
 	r := newFailedFleetRun()
 	r.offer(farTime-time.Second/2, 10, usualBudget, away(before))
-	r.offer(2*time.Second, 10, usualBudget, away(after))
+	r.offer(calmTime, 10, usualBudget, away(after))
 	require.Equal(t, 1, r.limit)
-	r.offer(farTime-2*time.Second, 10, usualBudget, away(after))
+	r.offer(2*calmTime, 10, usualBudget, away(after))
 	require.GreaterOrEqual(t, r.limit, 10)
 }
 
