@@ -17,10 +17,8 @@ const (
 	// calmTime is how long after the last sign of an overload it counts as over.
 	calmTime = time.Second
 	// farTime is how long the limit must have been one before a window of a fleet accepts a far distance. A link that has
-	// become steadily that slow is then served again. One whose round trip keeps varying or rising may not be.
+	// become steadily that slow is then served again. One whose round trip keeps varying may not be.
 	farTime = 7 * time.Second
-	// recentTime is the time constant of the average latency. Within farTime, the average comes close to any lasting rise.
-	recentTime = 3 * time.Second
 	// fewInFlight is a load that is too small to be the cause of a queue in the server.
 	fewInFlight = 8
 )
@@ -74,8 +72,6 @@ type window struct {
 	queuedAt time.Time     // the end of the last round in which commands waited in the server
 	// doubtedAt is the end of the last round that had a limit above one, or that refuted a far distance.
 	doubtedAt time.Time
-	recent    time.Duration // the average latency of the last few seconds
-	recentAt  time.Time     // when it was updated
 }
 
 // load is the state of a window just after a turn has started.
@@ -198,13 +194,11 @@ func (r *round) median(of func(sample) time.Duration) sample {
 	return r.samples[(len(r.samples)-1)/2]
 }
 
-// hasManyLate reports whether at least a quarter of the callers were late.
-func (r *round) hasManyLate() bool { return 4*r.late >= len(r.samples) }
-
-// recordFailure records a round in which many callers were late, while a usual reply takes half the time of a usual caller.
+// recordFailure records a round in which a quarter of the callers were late, while a usual reply takes half the time of a
+// usual caller.
 func (w *window) recordFailure(now time.Time, latency, budget time.Duration) {
 	tooSlow := min(max(budget/2, queueTime), maxLatency)
-	if w.round.hasManyLate() && latency > tooSlow {
+	if 4*w.round.late >= len(w.round.samples) && latency > tooSlow {
 		w.tooSlow, w.failedAt = tooSlow, now
 	}
 }
@@ -221,14 +215,13 @@ func (w *window) endRound(now time.Time) {
 	w.recordFailure(now, usual.latency, budget)
 	isFailing, isSlow := w.isFailing(now, usual.latency), w.isSlow(usual.latency)
 	isQueued := isFailing || !w.isPrompt(usual.latency)
-	w.learnFrom(now, usual)
+	w.learnFrom(usual)
 	if isQueued {
 		w.queuedAt, w.queuedPace = now, w.pace
 		w.pace -= w.pace / 8 // only a busy server shows that it has become slower
 	}
 	w.recordDoubt(now, usual, budget, isSlow)
-	hasLasted := now.Sub(w.doubtedAt) > farTime && !w.hasJustRisen(now, usual.latency)
-	mayBeDistance := !w.isFar(usual.latency, budget) || hasLasted
+	mayBeDistance := !w.isFar(usual.latency, budget) || now.Sub(w.doubtedAt) > farTime
 	isDoubtful := isFailing || w.mode == paced && usual.latency > budget/2
 	switch {
 	case !isFailing && w.mode == open && (!isSlow || usual.latency <= maxLatency):
@@ -251,27 +244,18 @@ func (w *window) endRound(now time.Time) {
 	}
 }
 
-// learnFrom updates the pace and the latencies from the median reply of a round.
-func (w *window) learnFrom(now time.Time, usual sample) {
+// learnFrom updates the pace and the distance from the median reply of a round.
+func (w *window) learnFrom(usual sample) {
 	if usual.timedOut {
 		return
 	}
 	w.pace = max(w.pace, float64(usual.inFlight)/max(usual.latency, time.Microsecond).Seconds())
 	w.distance = min(w.distance, usual.latency)
-	weight := min(now.Sub(w.recentAt).Seconds()/recentTime.Seconds(), 1)
-	w.recent, w.recentAt = w.recent+time.Duration(weight*float64(usual.latency-w.recent)), now
 }
 
 // isFar reports whether a latency needs farTime of evidence to count as distance.
 func (w *window) isFar(latency, budget time.Duration) bool {
 	return w.hasRateZero && latency > budget/5
-}
-
-// hasJustRisen reports whether a latency is well above the recent ones, and hasn't been steady for calmTime. The clients of a
-// fleet reach farTime at almost the same time. The first ones then send more, and the others must not accept that longer
-// queue as their distance.
-func (w *window) hasJustRisen(now time.Time, latency time.Duration) bool {
-	return latency > w.recent+w.recent/8 && now.Sub(w.slowAt) <= calmTime
 }
 
 // recordDoubt records what a round says against a far distance. If replies have become slower still without much
@@ -286,15 +270,9 @@ func (w *window) recordDoubt(now time.Time, usual sample, budget time.Duration, 
 }
 
 // wasFalseAlarm reports whether replies have become much faster before a lower limit could take effect. The slow ones
-// then waited for a stall to end or for a connection. In an overload, each command waits longer than the previous one,
-// until MaxInFlight is reached. From then on replies can become almost three times as fast although the overload goes on. So a
-// full window needs more evidence if many callers are late and replies aren't prompt. Late callers alone also follow a stall.
+// then waited for a stall to end or for a connection. In an overload, each command waits longer than the previous one.
 func (w *window) wasFalseAlarm(usual sample) bool {
-	speedup := time.Duration(2)
-	if usual.inFlight >= MaxInFlight && w.round.hasManyLate() && !w.isPrompt(usual.latency) {
-		speedup = 4
-	}
-	return w.mode == draining && usual.limit == MaxInFlight && !usual.timedOut && speedup*usual.latency < w.slow.latency
+	return w.mode == draining && usual.limit == MaxInFlight && !usual.timedOut && 2*usual.latency < w.slow.latency
 }
 
 // showsDistance reports whether less load has left the latency as it was. In doubt, the queues of other clients get

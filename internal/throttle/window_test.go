@@ -25,15 +25,6 @@ func (r *windowRun) offer(d time.Duration, demand int, budget time.Duration, lat
 	}
 }
 
-// playRound plays one round in which all replies are like s.
-func (r *windowRun) playRound(s sample) {
-	r.round = round{}
-	for range 2 {
-		r.now = r.now.Add(roundTime)
-		r.observe(r.now, s)
-	}
-}
-
 func away(d time.Duration) func(int) time.Duration { return func(int) time.Duration { return d } }
 
 func overloaded(inFlight int) time.Duration { return time.Duration(1+inFlight) * time.Millisecond }
@@ -137,9 +128,15 @@ func TestEndOfAStallLeavesTheWindowOpen(t *testing.T) {
 	const distance, stall = 150 * time.Millisecond, 800 * time.Millisecond
 	r := newWindowRun()
 	r.offer(5*time.Second, 50, time.Second, away(distance))
-	r.playRound(sample{load: load{50, r.limit}, latency: stall, budget: time.Second})
-	// These were sent before the stall's replies arrived.
-	r.playRound(sample{load: load{200, MaxInFlight}, latency: distance, budget: time.Second})
+	r.round = round{}
+	for range 2 { // the replies arrive within one round
+		r.now = r.now.Add(roundTime)
+		r.observe(r.now, sample{load: load{50, r.limit}, latency: stall, budget: time.Second})
+	}
+	for range 2 { // these were sent before the stall's replies arrived
+		r.now = r.now.Add(roundTime)
+		r.observe(r.now, sample{load: load{200, MaxInFlight}, latency: distance, budget: time.Second})
+	}
 	require.Equal(t, open, r.mode)
 }
 
@@ -151,54 +148,4 @@ func TestJitterOfADistantServerDoesNotSlowTheRecovery(t *testing.T) {
 	r.offer(3*time.Second, MaxInFlight, 2*time.Second, away(3*time.Second))
 	r.offer(10*usual, 60, 2*time.Second, away(usual))
 	require.GreaterOrEqual(t, r.limit, 60)
-}
-
-func TestFasterRepliesReopenTheWindowUnlessItIsFullOfLateCallers(t *testing.T) {
-	const faster = 60 * time.Millisecond
-	full := load{MaxInFlight, MaxInFlight}
-	for name, c := range map[string]struct {
-		next sample
-		want windowMode
-	}{
-		"overload":       {sample{load: full, latency: faster, isMissed: true}, draining},
-		"served callers": {sample{load: full, latency: faster}, open},
-		"prompt replies": {sample{load: full, latency: time.Millisecond, isMissed: true}, open},
-		"end of a stall": {sample{load: full, latency: faster / 2, isMissed: true}, open},
-		"room left":      {sample{load: load{300, MaxInFlight}, latency: faster, isMissed: true}, open},
-	} {
-		r := newWindowRun()
-		r.playRound(sample{load: full, latency: 150 * time.Millisecond, budget: usualBudget, isMissed: true})
-		require.Equal(t, draining, r.mode)
-		c.next.budget = usualBudget
-		r.playRound(c.next)
-		require.Equal(t, c.want, r.mode, name)
-	}
-}
-
-// newFailedFleetRun returns a window with the rate 0 whose limit has just fallen to one.
-func newFailedFleetRun() *windowRun {
-	r := newWindowRun()
-	r.hasRateZero = true
-	r.playRound(sample{load: load{2, MaxInFlight}, latency: usualBudget, budget: usualBudget, isMissed: true})
-	return r
-}
-
-// Just before farTime is over, other clients of the fleet accept their distance and send more.
-func TestFleetAcceptsARiseInLatencyOnlyIfItLasts(t *testing.T) {
-	const before, after = 50 * time.Millisecond, 85 * time.Millisecond
-	r := newFailedFleetRun()
-	r.offer(farTime-time.Second/2, 10, usualBudget, away(before))
-	r.offer(calmTime, 10, usualBudget, away(after))
-	require.Equal(t, 1, r.limit)
-	r.offer(2*calmTime, 10, usualBudget, away(after))
-	require.GreaterOrEqual(t, r.limit, 10)
-}
-
-func TestPausesBetweenCallsDoNotDelayAFarDistance(t *testing.T) {
-	const distance, pause = 85 * time.Millisecond, 700 * time.Millisecond
-	r := newFailedFleetRun()
-	for end := r.now.Add(farTime + 2*time.Second); r.now.Before(end); r.now = r.now.Add(pause) {
-		r.offer(3*distance, 10, usualBudget, away(distance))
-	}
-	require.Equal(t, distance, r.distance)
 }
