@@ -31,7 +31,7 @@
 //	mode       limit                        event                                             next mode
 //	open       MaxInFlight                  callers fail, or replies take over 500 ms         draining
 //	draining   falls with each slow round   replies are no longer slow                        paced
-//	draining                                replies get faster before the limit takes effect  open
+//	draining                                replies get much faster before the limit applies  open
 //	paced      follows the server's pace    nothing has waited for a second                   open
 //	any                                     calls have arrived below the rate for a second    open
 //

@@ -64,8 +64,8 @@ func TestMultiGetsItsTurnAtMembersThatAreAlwaysBusy(t *testing.T) {
 	})
 }
 
-// The ten multi locks use fast links. Even a round that isn't patient holds members for about ten round trips, and those
-// holds could otherwise add up to as much as one patient wait.
+// Even a round that isn't patient holds members for about ten round trips. On normal links those holds could add up to one
+// patient wait, so the multi locks use fast links.
 func TestMemberThatIsHeldForMinutesHardlyDelaysCallersOfTheOthers(t *testing.T) {
 	play(t, func(s scene) {
 		const hold = 200 * time.Millisecond
