@@ -3,7 +3,6 @@ package inspect_test
 import (
 	"context"
 	"fmt"
-	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -398,22 +397,6 @@ func TestWatchersCountOnce(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, int64(2), i.Listeners)
 	require.Equal(t, holdfast.KindLatch, i.Kind)
-}
-
-// A watcher that has subscribed to only some of its channels looks like a waiter.
-func TestFirstSnapshotDoesNotCountItsOwnWatcher(t *testing.T) {
-	t.Parallel()
-	rdb, c := redistest.For(t).Client(t), clienttest.Connect(t)
-	for n := range 200 {
-		name := fmt.Sprint(t.Name(), n)
-		require.NoError(t, rdb.Set(t.Context(), name, 3, 0).Err())
-		next, stop := iter.Pull2(c.Watch(t.Context(), name))
-		first, err, _ := next()
-		stop()
-		require.NoError(t, err)
-		require.Zero(t, first.Listeners)
-		require.Equal(t, holdfast.KindCounter, first.Kind)
-	}
 }
 
 func TestWatchRejectsAnEmptyName(t *testing.T) {

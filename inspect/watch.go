@@ -40,7 +40,6 @@ type view struct {
 	began     time.Time
 	reports   *reportCache
 	shown     Info
-	hasPolled bool
 	isCurrent bool // shown is from the last poll, or the same as that
 }
 
@@ -50,16 +49,12 @@ func (v *view) Poll(ctx context.Context) (states []Info, ttl time.Duration, err 
 		v.reports.complete(ctx, &info)
 		states, v.shown = []Info{info}, info
 	}
-	v.hasPolled, v.isCurrent = true, err == nil
+	v.isCurrent = err == nil
 	return states, watchEvery - sched.Rounding - time.Since(v.began)%watchEvery, err
 }
 
 // Channels includes the channel of a fair lock's first waiter, because the lock's releases are published there.
-// It is empty before the first poll, which would take a watcher with only some of its subscriptions for a waiter.
 func (v *view) Channels() []string {
-	if !v.hasPolled {
-		return nil
-	}
 	key := v.obj.RedisKey()
 	if len(v.shown.Queue) == 0 {
 		return channels(key)

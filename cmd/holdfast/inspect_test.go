@@ -152,6 +152,11 @@ func TestFreeNameSuggestsThePrefix(t *testing.T) {
 	_, _, stderr := holdfastCall(t, "inspect", "--prefix", "app:", "other")
 	require.Regexp(t, `^holdfast: no lock or job has the key 'app:other'.*\n$`, stderr, "no other prefix is suggested")
 
+	// Redis sees such a lone subscription while watch is starting.
+	partial := redistest.For(t).Client(t).Subscribe(t.Context(), "redisson_sc:{order}")
+	t.Cleanup(func() { require.NoError(t, partial.Close()) })
+	_, err = partial.Receive(t.Context())
+	require.NoError(t, err)
 	w := startProgram(t, nil, "watch", "order")
 	require.Regexp(t, `free$`, w.line())
 	_, err = clienttest.Connect(t).Lock("order").Lock(t.Context())

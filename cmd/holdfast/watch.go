@@ -103,6 +103,7 @@ func (c *watchCmd) follow(ctx context.Context, p *program, s *session, snapshots
 		if err := c.draw(p, snap.info, live); err != nil {
 			return err
 		}
+		snap.info.Listeners = 0 // this watcher looks like a waiter until it has subscribed to all of its channels
 		switch {
 		case !isAbsent(snap.info):
 			hint = ""
