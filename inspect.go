@@ -89,9 +89,9 @@ func (c *Client) Locks(ctx context.Context, pattern string) iter.Seq2[Info, erro
 
 // Watch yields the current state of the primitive with the given name, and then blocks and yields the state after each
 // change. A change is a new or departed holder, a new or departed waiter of a fair lock or a read-write lock, a
-// different count, or a different Info.Job. A lease that runs down or is renewed is not a change. Neither is a
+// different count, Info.Kind or Info.Job. A lease that runs down or is renewed is not a change. Neither is a
 // difference in Info.QueuedClients, in Info.Listeners, or in the fields that come from [Client.Waits].
-// A different Info.Kind is a change. A counter can briefly appear as a semaphore or latch while a watcher subscribes.
+// A counter can briefly appear as a semaphore or latch while a watcher subscribes.
 //
 // Watch reads the state after each pub/sub notification and at least once per second. It misses states that begin and
 // end between two reads.

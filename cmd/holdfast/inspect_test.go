@@ -152,7 +152,7 @@ func TestFreeNameSuggestsThePrefix(t *testing.T) {
 	_, _, stderr := holdfastCall(t, "inspect", "--prefix", "app:", "other")
 	require.Regexp(t, `^holdfast: no lock or job has the key 'app:other'.*\n$`, stderr, "no other prefix is suggested")
 
-	// Redis sees such a lone subscription while watch is starting.
+	// Imitate a watcher that has subscribed to only the first of its channels.
 	partial := redistest.For(t).Client(t).Subscribe(t.Context(), "redisson_sc:{order}")
 	t.Cleanup(func() { require.NoError(t, partial.Close()) })
 	_, err = partial.Receive(t.Context())

@@ -17,7 +17,7 @@ type watchCmd struct {
 
 // Help returns the text that kong prints below the summary.
 func (watchCmd) Help() string {
-	return `Shows the state of NAME until Ctrl-C. If the service uses WithPrefix, pass --prefix or the full key. If NAME is free at first and clients report under another prefix, stderr names that prefix.
+	return `Shows the state of NAME until Ctrl-C. If the service uses WithPrefix, pass --prefix or the full key. If NAME is free and has no waiters at first, and clients report under another prefix, stderr names that prefix.
 
 On a terminal, the full state is redrawn every second and whenever a change is published. Otherwise one line is printed per change, with the server's time. A change that is undone between two reads is missed. If Redis does not reply, watch reports that and keeps trying.
 

@@ -273,8 +273,8 @@ func (w *window) recordDoubt(now time.Time, usual sample, budget time.Duration, 
 // then waited for a stall to end or for a connection. In an overload, each command usually waits longer than the previous one.
 //
 // The exception is an overload with a backlog in the transport: a throttled client has fewer batches in flight, so its replies
-// get faster too. The window then opens by mistake, and shedding begins later. A stricter rule would miss the end of a short
-// stall on a long link, and a busy client of a healthy server would then fail most calls.
+// get faster too. The window then opens by mistake, and shedding begins later. A stricter rule can miss the end of a short
+// stall on a long link, and a busy client of a healthy server then fails most calls.
 func (w *window) wasFalseAlarm(usual sample) bool {
 	return w.mode == draining && usual.limit == MaxInFlight && !usual.timedOut && 2*usual.latency < w.slow.latency
 }
