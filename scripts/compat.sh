@@ -25,6 +25,7 @@ releases=(
   ccab88759300e03c5c1cd6ecd64fbb984097d48a
   8b24ce36dbcb526c26d7aeb16351112aabe920e0
   ed66b60f8822ff0d4b2b8c18f5425dc8cd8d95af
+  dfcf9d1d39361f67ac2577bb5f595b5c9d0c912d
 )
 case $* in
   '') ;;
