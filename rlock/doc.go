@@ -44,15 +44,28 @@
 //   - The queue takes a watcher, such as holdfast watch, for a Redisson waiter, and briefly leaves the lock free for
 //     it. So a watcher slows a saturated lock a little.
 //
+// # Time slices
+//
+// A client's turn lasts for a time slice of 20 round trips, between 10 and 200 ms. In that time the client passes the lock
+// among its callers without releasing it in Redis. A write lock, or a plain lock with [Lease], passes only in a backlog,
+// that is, to a caller that has already waited longer than a slice.
+//
+// That has two prices. Consecutive holds can have the same [Hold.Owner]. And other callers wait for a slice and its last
+// hold, for each client ahead of them. So on a saturated name, short waits fail more often, and a [MultiLock] waits longer.
+//
 // # What one name can serve
 //
 // When callers queue for one name, each takes its hold time plus about this many round trips:
 //
-//	Lock, SpinLock                      less than one within a client, up to two between clients
-//	FencedLock                          one or two
-//	FairLock                            two
-//	write lock, MultiLock, QuorumLock   two or three
+//	                        within a time slice   otherwise
+//	Lock, SpinLock          less than one         up to two
+//	Lock with Lease         one, in a backlog     two
+//	write lock              one, in a backlog     two or three, and the read phase
+//	FencedLock              one                   two
+//	FairLock                                      two
+//	MultiLock, QuorumLock                         two or three
 //
-// A plain lock takes two round trips with [Lease], [AtLeast], an Extend beyond the client's lease, an explicit owner,
-// holdfast.WithReplicas or holdfast.WithStringLocks.
+// The right column also applies with [AtLeast], an explicit owner, holdfast.WithStringLocks or, except to a FencedLock,
+// holdfast.WithReplicas. It applies to a SpinLock or FencedLock with Lease, to a renewed Lock after one with Lease, and
+// to any hold whose lease is shorter than a lease or an Extend earlier in the slice.
 package rlock

@@ -57,6 +57,9 @@ func (h *Hold) innerContext() context.Context { return h.state().InnerContext() 
 // Owner returns the holder ID, which has the form <client id>:<owner id>:<number>. It is the field
 // name in the lock's hash in Redis; for a write lock, that field has the suffix ":write". For a
 // MultiLock or QuorumLock, Owner returns the holder ID of the first member.
+//
+// The holder ID doesn't identify one hold. Re-entries and the readers of a client share it, and so can consecutive holds
+// of a client that have no explicit owner.
 func (h *Hold) Owner() string { return h.state().Owner() }
 
 // Token returns the fencing token. It is 0 if the lock isn't fenced, and for a MultiLock or QuorumLock.

@@ -101,8 +101,8 @@ func (e *entry) onGrantedLocked(now time.Time, c *command, sentAt time.Time, res
 	}
 }
 
-// granteesLocked returns the waiters that a successful acquire is for. The claim belongs to the client, so an
-// exclusive lock goes to the waiter that is next now.
+// granteesLocked returns the waiters that a successful acquire or handoff is for. The claim belongs to the client, so
+// an exclusive lock goes to the waiter that is next now.
 func (e *entry) granteesLocked(now time.Time, c *command) []*waiter {
 	if c.line.id == lineExclusive && !e.isHeldLocked() {
 		if w := c.line.Next(now, e.needLocked()); w != nil && c.waiter.req.hasSameTerms(&w.req) {
@@ -112,7 +112,7 @@ func (e *entry) granteesLocked(now time.Time, c *command) []*waiter {
 	return c.waiters()
 }
 
-// grantAcquiredLocked gives w its grant after a successful acquire, if it can use it.
+// grantAcquiredLocked gives w its grant after a successful acquire or handoff, if it can use it.
 func (e *entry) grantAcquiredLocked(now time.Time, w *waiter, sentAt time.Time, res result) {
 	req := &w.req
 	if w.state != waiterWaiting || w.isStaleReply(now, sentAt, res.ttl) || e.isClosing() {

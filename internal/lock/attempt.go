@@ -127,7 +127,11 @@ func (e *entry) acquireCommandLocked(now time.Time, w *waiter) *command {
 		c.tickets.join = []*ticket{l.ticket}
 		c.args.Ticket, c.args.HeartbeatTimeout = l.ticket.TicketArgs, req.kind.Queue.HeartbeatTimeout
 	}
-	e.claim.leaseRequested(c.args.Lease)
+	// While this client writes, Redis refuses its attempts. Their leases must not prevent a handoff.
+	isOnlyForTicket := l.ticket != nil && e.grants.live[Write] > 0
+	if !isOnlyForTicket {
+		e.claim.leaseRequested(c.args.Lease)
+	}
 	switch {
 	case req.isResume():
 		c.build = w.resumeCall

@@ -50,7 +50,7 @@ type claim struct {
 	reservedUntil serverMillis  // minimum hold time of the grants that have ended
 	slice         time.Duration // length of this client's time slice
 	sliceEnd      time.Time     // its end
-	passable      bool          // another caller may take it over: it has no queue in Redis, and its holder ID names no owner
+	passable      bool          // another caller may take it over: it is exclusive and not fair, and its holder ID names no owner
 	sharedUntil   time.Time     // readers may join in memory until then
 }
 
@@ -90,7 +90,7 @@ func (c *claim) acquired(now time.Time, req *request, holderID string, lease, sl
 		maxLease: lease,
 		slice:    slice,
 		sliceEnd: now.Add(slice),
-		passable: req.kind.Queue == nil && req.scope.Owner == nil,
+		passable: req.kind.Mode == Write && !req.kind.isFair() && req.scope.Owner == nil,
 	}
 }
 
@@ -166,6 +166,16 @@ func (c *claim) prepareAcquire(kind *Kind, holderID string) { c.kind, c.holderID
 
 // handedOff records the kind of the waiter that got the claim by a local handoff.
 func (c *claim) handedOff(kind *Kind) { c.kind = kind }
+
+// handoffSent records a handoff that is about to be sent. The counts are unknown until a waiter has its grant, so a
+// handoff that fails isn't repeated.
+func (c *claim) handoffSent(lease time.Duration) {
+	c.synced = unknownCounts
+	c.leaseRequested(lease)
+}
+
+// stopPassing keeps further exclusive callers from taking the claim over.
+func (c *claim) stopPassing() { c.passable = false }
 
 // isInSliceAt reports whether the claim is owned, and this client's time slice hasn't ended.
 func (c *claim) isInSliceAt(now time.Time) bool { return c.owned && !now.After(c.sliceEnd) }

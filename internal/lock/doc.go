@@ -53,14 +53,16 @@
 // there.
 //
 // Local handoff (handoff.go). A client that has acquired a lock gets a time slice of 20 round trips, between 10 and 200
-// ms. During that time a released plain lock passes to the next local waiter in memory, and one update confirms many
-// releases. A fenced lock passes with one acquire, which issues the next token. The slice is shorter while Redisson
-// contends for the lock, and a TryLock that bypasses the queue of clients gets no slice.
+// ms. During that time a renewed plain lock passes to the next local waiter in memory, and one update confirms many
+// releases. A renewed fenced lock passes with one acquire, which issues the next token. A write lock, or a plain lock
+// with a fixed lease, passes with one command too, but only to a caller that has waited longer than a slice (backlog.go).
+// The slice is shorter while Redisson contends for the lock, and a TryLock that bypasses the queue of clients gets no slice.
 //
 // Shared reads (readers.go). One acquire asks for all waiting readers. If a reply shows no waiting writer, then for one
 // time slice a reader that arrives while a command is in flight gets its hold in memory.
 //
-// A handoff and a joining reader need at least half of the lease left, and neither happens with WithReplicas.
+// A handoff in memory and a joining reader need at least half of the lease left. With WithReplicas, only an acquire
+// passes a lock on.
 //
 // Local re-entry (reentry.go). Under a renewed hold, a re-entry waits for Redis neither to begin nor to end, unless it asks
 // for a lease, a minimum hold time or the first fencing token, or a Detach is in flight. The release of the last write hold
@@ -127,6 +129,7 @@
 //	lapsed_reentry.go  re-entries that end before the hold around them
 //	enclosing.go   the hold from which a context derives
 //	handoff.go     passing the claim to the next local caller
+//	backlog.go     passing a write lock or a fixed lease, with one command
 //	readers.go     one acquire for all readers; joining in memory
 //	extension.go   ending a reader's longer lease with its hold
 //	clients.go     the exclusive line's place in the queue of clients

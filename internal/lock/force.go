@@ -103,13 +103,14 @@ func (l *Lock) MarkLost(holders []string, how string) {
 	e.lock()
 	defer e.unlock()
 	isOurs := func(holder string) bool { return strings.HasPrefix(holder, e.claim.holderID) } // a writer's has a suffix
-	if e.grants.len() > 0 && slices.ContainsFunc(holders, isOurs) {
+	switch {
+	case !slices.ContainsFunc(holders, isOurs):
+	case e.grants.len() > 0:
 		e.loseClaimLocked(time.Now(), fmt.Errorf("%w: %s %s", errs.ErrLost, errs.Quote(l.Name()), how))
+	default: // a handoff may have run earlier, and its reply must grant nothing
+		e.claim.stopPassing()
 	}
-	e.ensureActiveLocked()
-	for l := range e.active.waiters.allLines() {
-		l.attemptNow()
-	}
+	e.attemptAllLocked()
 	e.wakeSenderLocked()
 }
 

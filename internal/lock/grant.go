@@ -180,6 +180,9 @@ func (e *entry) endGrantLocked(g *grant, cause error) (previous grantState) {
 	e.stopLeakCheckLocked(g)
 	e.removeLimitLocked(g)
 	e.claim.reserve(g.reservedUntil)
+	if e.grants.live[Write] == 0 && e.holdsLocked()[Read] > 0 { // after a downgrade, other clients may read
+		e.claim.stopPassing()
+	}
 	return previous
 }
 

@@ -2,9 +2,35 @@ package lock
 
 import "time"
 
-// Within its time slice, a client passes a lock among its own callers without releasing it in Redis. A plain or
-// spin lock passes in memory. A fenced lock passes with one acquire, which issues the next token, and so does a
-// read lock whose last reader has left while others wait.
+// handoffMethod is how a caller takes over the claim from the previous caller. Within its time slice, a client passes a
+// lock among its own callers without releasing it in Redis.
+type handoffMethod uint8
+
+const (
+	handoffNever     handoffMethod = iota // the claim is released, and acquired again
+	handoffInMemory                       // a renewed plain or spin lock
+	handoffByAcquire                      // a renewed fenced lock, for its next token; readers, after the last one has left
+	handoffByUpdate                       // a write lock, or a plain lock with a fixed lease; see backlog.go
+)
+
+// handoffMethod returns the method for a request of the exclusive line or of the readers.
+func (r *request) handoffMethod() handoffMethod {
+	switch {
+	case r.kind.Mode == Read:
+		return handoffByAcquire
+	case r.scope.Owner != nil: // it needs its own holder ID
+		return handoffNever
+	case r.minHold > 0:
+		return handoffNever
+	case r.autoRenew && r.kind.TokenKey != nil:
+		return handoffByAcquire
+	case r.autoRenew && !r.kind.sharesHolderID():
+		return handoffInMemory
+	case r.kind.isPlainOrWrite():
+		return handoffByUpdate
+	}
+	return handoffNever
+}
 
 // needLocked returns how much time a waiter must have left for a grant to be of use to it.
 func (e *entry) needLocked() time.Duration { return e.active.holdTime.Need(e.svc.Runner.RoundTrip()) }
@@ -21,7 +47,7 @@ func (e *entry) observeHoldLocked(now time.Time, g *grant) {
 	}
 }
 
-// successorLocked returns the waiter that may take over the claim after its last grant, or nil.
+// successorLocked returns the waiter that is next after the last grant, or nil if the claim must be released.
 func (e *entry) successorLocked(now time.Time, need func() time.Duration) *waiter {
 	switch {
 	case e.waiterCountLocked() == 0 || e.isHeldLocked() || e.transfer != nil || e.isClosing():
@@ -36,10 +62,7 @@ func (e *entry) successorLocked(now time.Time, need func() time.Duration) *waite
 		return nil
 	}
 	w := e.lineLocked(lineExclusive).Next(now, need())
-	if !e.claim.passable || w.req.scope.Owner != nil { // an owner needs its own holder ID
-		return nil
-	}
-	if !w.req.autoRenew || w.req.minHold > 0 || e.claim.maxLease > e.svc.Lease { // the key has another TTL than it needs
+	if !e.claim.passable || e.claim.maxLease > w.req.lease { // w would inherit the longer TTL
 		return nil
 	}
 	return w
@@ -49,24 +72,29 @@ func (e *entry) successorLocked(now time.Time, need func() time.Duration) *waite
 // update confirms that this client held it throughout.
 func (e *entry) tryHandoffLocked(now time.Time, released *grant) {
 	w := e.successorLocked(now, e.needLocked)
-	if w == nil || w.req.kind.handsOffByAcquire() || released.lease != e.claim.renewedLease || !e.leaseIsFreshLocked(now) {
+	if w == nil || w.req.handoffMethod() != handoffInMemory || released.lease != e.claim.renewedLease || !e.leaseIsFreshLocked(now) {
 		return
 	}
 	e.claim.handedOff(w.req.kind)
 	e.finishWaiterLocked(w, e.addGrantInMemoryLocked(now, &w.req, nil), nil)
 }
 
-// handoffCommandLocked returns an acquire that passes a claim without grants to the next caller, or nil if the
-// claim must be released. Like a release, the acquire confirms the pending operations.
+// handoffCommandLocked returns a command that passes a claim without grants to the next caller, or nil if the
+// claim must be released. Like a release, the command confirms the pending operations.
 func (e *entry) handoffCommandLocked(now time.Time) *command {
 	w := e.successorLocked(now, e.needBeforeAcquireLocked)
-	if w == nil || !w.req.kind.handsOffByAcquire() || e.claim.synced == unknownCounts || len(e.orphans) > 0 {
+	switch {
+	case w == nil || e.claim.synced == unknownCounts || len(e.orphans) > 0:
 		return nil
+	case w.req.handoffMethod() == handoffByAcquire:
+		e.claim.handedOff(w.req.kind)
+		c := e.acquireCommandLocked(now, w)
+		c.ops = e.pending
+		return c
+	case e.canHandOffByUpdateLocked(now, w):
+		return e.newHandoffLocked(now, w)
 	}
-	e.claim.handedOff(w.req.kind)
-	c := e.acquireCommandLocked(now, w)
-	c.ops = e.pending
-	return c
+	return nil
 }
 
 // leaseIsFreshLocked reports whether a new grant may rely on the renewed lease without a command: at least half of

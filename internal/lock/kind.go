@@ -73,8 +73,13 @@ type Kind struct {
 	Queue *Queue
 }
 
-// handsOffByAcquire reports whether a caller needs an acquire to take over the claim from the previous one.
-func (k *Kind) handsOffByAcquire() bool { return k.TokenKey != nil || k.Mode == Read }
+// isPlainOrWrite reports whether k is a plain lock, or the write side of a read-write lock.
+func (k *Kind) isPlainOrWrite() bool {
+	return k.Mode == Write && !k.isFair() && k.TokenKey == nil && k.Backoff == nil
+}
+
+// isFair reports whether each waiter has a ticket of its own.
+func (k *Kind) isFair() bool { return k.Queue != nil && !k.Queue.PerClient }
 
 // sharesHolderID reports whether all holds of a client use one holder ID in Redis.
 func (k *Kind) sharesHolderID() bool { return k.Queue != nil && k.Queue.PerClient }

@@ -27,7 +27,7 @@ func (r *request) line() lineID {
 		return lineResume
 	case r.kind.Mode == Read:
 		return lineReaders
-	case r.kind.Queue != nil && !r.kind.Queue.PerClient:
+	case r.kind.isFair():
 		return lineFair
 	}
 	return lineExclusive
@@ -69,6 +69,16 @@ func (l *line) list() []*waiter {
 func (l *line) waiting() iter.Seq[*waiter] { return l.Waiting(sched.AnySize) }
 
 func (l *line) attemptNow() { l.nextAttempt = time.Time{} }
+
+// attemptAllLocked makes an attempt due for every line.
+func (e *entry) attemptAllLocked() {
+	if e.active == nil {
+		return
+	}
+	for l := range e.active.waiters.allLines() {
+		l.attemptNow()
+	}
+}
 
 // attemptAfter schedules the attempt that follows a busy reply: after interval, or when the key expires if that
 // is earlier. An expiry publishes nothing.

@@ -74,6 +74,7 @@ func (e *entry) loseClaimLocked(now time.Time, cause error) {
 	e.revokeGrantsLocked(now, cause)
 	e.claim.dropReservation() // after the grants, whose end raises it
 	e.completeOpsLocked(e.pending, e.errNotHeld(errs.Lost))
+	e.attemptAllLocked() // the lock may be free, and nobody has published that
 }
 
 // revokeGrantsLocked ends all grants, the newest first.

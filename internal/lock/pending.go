@@ -41,6 +41,7 @@ type pendingOp struct {
 	waiter           *waiter       // of a re-entry or a rollback; nil once it no longer waits for this
 	lease            time.Duration // the lease that it requests, or 0
 	leaseDeadline    time.Time     // of the grant; after that a missing key is no loss
+	wasHeld          bool          // a handoff has found the claim since, so a missing key is no loss either
 	errAfterRollback error
 	timeoutAt        time.Time  // when its caller stops waiting; zero if not set, or already reported
 	done             chan error // two slots: for errOpTimeout and for the result
@@ -110,11 +111,11 @@ func (e *entry) completeOpsLocked(ops []*pendingOp, err error) {
 	}
 }
 
-// completeReleasesLocked completes operations after the claim has ended. wasHeld means that Redis still had the
+// completeReleasesLocked completes operations after their holds have ended. wasHeld means that Redis still had the
 // claim. If it didn't, that is a loss, unless one of this client's commands or an expired lease explains it.
 func (e *entry) completeReleasesLocked(now time.Time, ops []*pendingOp, wasHeld bool) {
 	for _, op := range ops {
-		if wasHeld || e.claim.maybeReleased || now.After(op.leaseDeadline) {
+		if wasHeld || op.wasHeld || e.claim.maybeReleased || now.After(op.leaseDeadline) {
 			e.completeOpLocked(op, nil)
 		} else {
 			e.completeOpLocked(op, e.errNotHeld(errs.Lost))

@@ -25,6 +25,7 @@ type commandKind uint8
 const (
 	cmdAcquire  commandKind = iota // take the lock, add a hold, or resume a handle
 	cmdUpdate                      // store the current hold counts and leases
+	cmdHandoff                     // pass the claim to the next caller, with the script of an update
 	cmdRelease                     // remove whatever this client has
 	cmdTransfer                    // move the claim to a handle
 	cmdDequeue                     // remove tickets
@@ -35,6 +36,7 @@ func (k commandKind) String() string {
 	return [...]string{
 		cmdAcquire:  "acquire",
 		cmdUpdate:   "update",
+		cmdHandoff:  "handoff",
 		cmdRelease:  "release",
 		cmdTransfer: "transfer",
 		cmdDequeue:  "dequeue",
@@ -52,7 +54,7 @@ type command struct {
 	ops         []*pendingOp // that its reply confirms
 	tickets     sentTickets
 
-	// Of an acquire.
+	// Of an acquire or a handoff.
 	waiter  *waiter   // whose request it describes
 	line    *line     // of that waiter
 	readers []*waiter // all readers that it asks for, beginning with waiter

@@ -148,6 +148,8 @@ func (e *entry) handleReplyLocked(now time.Time, c *command, reply script.Reply,
 		e.onAcquireReplyLocked(now, c, reply, res)
 	case cmdUpdate:
 		e.onUpdateReplyLocked(now, c, reply, res)
+	case cmdHandoff:
+		e.onHandoffReplyLocked(now, c, reply, res)
 	case cmdRelease:
 		e.onReleaseReplyLocked(now, c, reply, res)
 	case cmdTransfer:

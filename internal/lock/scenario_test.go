@@ -41,6 +41,7 @@ import (
 //	                         writer=waits, place=<place in the queue of clients>, subscribers=1|2, head=<ticket> and missing=<ticket>
 //	notify #1                notify the waiter with that ticket; notify name publishes on the lock's channel
 //	sleep 1s                 let time pass; the sender decides only at its end
+//	force                    ForceUnlock of this client has removed its holder ID
 //	close                    close the client
 type scenario struct {
 	name  string
@@ -221,6 +222,8 @@ func (r *scenarioRun) apply(event string) {
 		task.Wake(r.subs[name].wake)
 	case "sleep":
 		time.Sleep(r.duration(name))
+	case "force":
+		r.fake.lock(r.fake.plain).l.MarkLost([]string{r.entry.claim.holderID}, "was forced open")
 	case "close":
 		go r.fake.close()
 	default:

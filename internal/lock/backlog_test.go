@@ -1,0 +1,175 @@
+package lock
+
+import "testing"
+
+// In these scenarios a time slice lasts 10 ms.
+
+const (
+	oneWaits     = " waiters=[write:blocking:waiting]"
+	twoWait      = " waiters=[write:blocking:waiting write:blocking:waiting]"
+	heldByOne    = "claim=owned(w1 r0) grants=[write:active]"
+	passingToOne = "claim=owned(unsynced)" + oneWaits + " pending=[release]"
+	releasingOne = "claim=uncertain" + oneWaits + " pending=[release]"
+)
+
+// backlogOf returns the events after which a holds the lock, and b has waited longer than a time slice.
+func backlogOf(optionsOfA, optionsOfB string) string {
+	return "lock a " + optionsOfA + "; lock b " + optionsOfB + "; sleep 11ms; reply ok"
+}
+
+func TestFixedLeasePassesWithOneCommand(t *testing.T) {
+	backlog := backlogOf("lease=10s", "lease=10s")
+	passing := backlog + "; unlock a"
+	runScenarios(t, []scenario{
+		{
+			name:  "the reply confirms the release and the next hold",
+			given: backlog,
+			steps: []step{
+				{"unlock a", "handoff #1 w1 10s", passingToOne, ""},
+				{"reply ok", "", heldByOne, "lock b: ok; unlock a: ok"},
+			},
+		},
+		{
+			name:  "the next lease may be longer",
+			given: backlogOf("", "lease=1m"),
+			steps: []step{{"unlock a", "handoff #1 w1 1m0s", passingToOne, ""}},
+		},
+		{
+			name:  "a missing key is a loss",
+			given: passing,
+			steps: []step{{"reply not-held", "acquire #3 w1 10s", "claim=none" + oneWaits, "loss logged; unlock a: ErrLost"}},
+		},
+		{
+			name:  "a try waits for the reply",
+			given: passing,
+			steps: []step{
+				{"try c", "", "claim=owned(unsynced) waiters=[write:blocking:waiting write:try-once:waiting] pending=[release]", ""},
+				{"reply ok", "", heldByOne, "lock b: ok; try c: ErrNotAcquired; unlock a: ok"},
+			},
+		},
+		{
+			name:  "if the backlog is canceled, Unlock waits for the release",
+			given: passing + "; cancel b",
+			steps: []step{
+				{"reply ok", "release #1", "claim=uncertain pending=[release]", ""},
+				{"reply ok", "", "claim=none", "unlock a: ok"},
+			},
+		},
+		{
+			name:  "the next of the backlog replaces a canceled caller",
+			given: "lock a lease=10s; lock b lease=10s; lock c lease=10s; sleep 11ms; reply ok; unlock a; cancel b",
+			steps: []step{{"reply ok", "", heldByOne, "lock c: ok; unlock a: ok"}},
+		},
+		{
+			name:  "a new caller doesn't",
+			given: passing + "; lock c lease=10s; cancel b",
+			steps: []step{{"reply ok", "release #1", releasingOne, ""}},
+		},
+		{
+			name:  "nobody enters after ForceUnlock",
+			given: passing + "; force",
+			steps: []step{
+				{"reply ok", "release #1", releasingOne, ""},
+				{"reply not-held", "acquire #3 w1 10s", "claim=none" + oneWaits, "unlock a: ok"},
+			},
+		},
+		{
+			name:  "nobody enters after the lease",
+			given: passing + "; sleep 10s",
+			steps: []step{{"reply ok", "release #1", releasingOne, ""}},
+		},
+	})
+}
+
+func TestFailedHandoffIsFollowedByTheRelease(t *testing.T) {
+	passing := backlogOf("lease=10s", "lease=10s") + "; unlock a"
+	var scenarios []scenario
+	for _, reply := range []string{"timeout", "not-sent", "rejected", "deadline-passed", "superseded"} {
+		scenarios = append(scenarios, scenario{
+			name:  reply,
+			given: passing + "; reply " + reply + "; sleep 1s",
+			steps: []step{{"reply ok", "acquire #3 w1 10s", "claim=none" + oneWaits, "unlock a: ok"}},
+		})
+	}
+	runScenarios(t, scenarios)
+}
+
+func TestBacklogThatNeedsARelease(t *testing.T) {
+	var scenarios []scenario
+	for name, given := range map[string]string{
+		"a wait of one slice":         "lock a lease=10s; lock b lease=10s; sleep 10ms; reply ok",
+		"the slice has ended":         backlogOf("lease=10s", "lease=10s") + "; sleep 11ms",
+		"a try has no slice":          "try a lease=10s; lock b lease=10s; sleep 11ms; reply ok",
+		"a shorter lease is next":     backlogOf("lease=10s", "lease=9s"),
+		"the lease was extended":      backlogOf("lease=10s", "lease=10s") + "; extend a lease=1m; reply ok",
+		"a renewed hold is next":      backlogOf("lease=10s", ""),
+		"an owner is next":            backlogOf("lease=10s", "lease=10s owner=1"),
+		"an owner holds":              backlogOf("lease=10s owner=1", "lease=10s"),
+		"a minimum hold time is next": backlogOf("lease=10s", "lease=10s minhold=1s"),
+		"a fenced lock is next":       backlogOf("lease=10s", "lease=10s kind=fenced"),
+		"a fenced lock holds":         backlogOf("lease=10s kind=fenced", "lease=10s"),
+	} {
+		scenarios = append(scenarios, scenario{name, given, []step{{"unlock a", "release #1", releasingOne, ""}}})
+	}
+	runScenarios(t, scenarios)
+}
+
+func TestWriteLockPassesWithOneCommand(t *testing.T) {
+	// The second reply is to the attempt that takes the ticket #3 for b and c.
+	backlog := func(options string) string {
+		return "lock a " + options + "; lock b " + options + "; lock c " + options + "; sleep 11ms; reply ok; reply busy"
+	}
+	const (
+		passing   = "claim=owned(unsynced)" + twoWait + " pending=[release]"
+		releasing = "claim=uncertain" + twoWait + " pending=[release]"
+	)
+	writers := backlog("kind=write")
+	runScenarios(t, []scenario{
+		{
+			name:  "the ticket and its heartbeat stay",
+			given: writers + "; sleep 5ms",
+			steps: []step{
+				{"unlock a", "handoff #2 w1 30s", passing, ""},
+				{"reply ok", "", heldByOne + oneWaits, "lock b: ok; unlock a: ok"},
+				{"sleep 4994ms", "", heldByOne + oneWaits, ""},
+				{"sleep 1ms", "acquire #6 w2 30s ticket=#3", heldByOne + oneWaits, ""},
+			},
+		},
+		{
+			name:  "the acquire of the last writer removes the ticket",
+			given: writers + "; unlock a; reply ok",
+			steps: []step{
+				{"unlock b", "release #2", releasingOne, ""},
+				{"reply ok", "acquire #6 w1 30s ticket=#3", "claim=none" + oneWaits, "unlock b: ok"},
+			},
+		},
+		{
+			name:  "also if it has become the last during the handoff",
+			given: writers + "; unlock a; cancel c",
+			steps: []step{{"reply ok", "release #2", releasingOne, ""}},
+		},
+		{
+			name:  "after a loss, the writers don't wait for their heartbeat",
+			given: writers + "; unlock a",
+			steps: []step{{"reply not-held", "acquire #6 w1 30s ticket=#3", "claim=none" + twoWait, "loss logged; unlock a: ErrLost"}},
+		},
+		{
+			name:  "it passes after a read inside the write",
+			given: writers + "; lock r kind=shared in=a; unlock r",
+			steps: []step{{"unlock a", "handoff #2 w1 30s", passing, ""}},
+		},
+		{
+			name:  "but not after a downgrade",
+			given: writers + "; lock r kind=shared in=a; unlock a; reply ok",
+			steps: []step{{"unlock r", "release #2", releasing, ""}},
+		},
+		{
+			name:  "the longer lease of a waiting reader doesn't matter",
+			given: backlog("kind=write lease=10s") + "; lock r kind=shared; reply busy",
+			steps: []step{{
+				"unlock a", "handoff #2 w1 10s",
+				"claim=owned(unsynced) waiters=[write:blocking:waiting write:blocking:waiting read:blocking:waiting] pending=[release]", "",
+			}},
+		},
+	})
+}
