@@ -34,6 +34,14 @@ func (a *actor) run() {
 
 func (a *actor) chance(p float64) bool { return a.Float64() < p }
 
+// obstacle is chance for a choice that prevents a handoff. Such a choice is rarer in a backlog.
+func (a *actor) obstacle(p float64) bool {
+	if a.kind.backlog {
+		p /= 10
+	}
+	return a.chance(p)
+}
+
 // randomDuration returns a random duration, usually near the pace of this history and sometimes far from it.
 func (a *actor) randomDuration() time.Duration {
 	return between(a.Rand, a.pace/10, a.pace*10)
@@ -42,7 +50,7 @@ func (a *actor) randomDuration() time.Duration {
 // owner returns a context and the name of its owner in the history. The owner is either explicit and reused by this
 // actor, like a thread, or implicit and unique.
 func (a *actor) owner() (context.Context, string) {
-	if a.chance(0.7) {
+	if a.obstacle(0.7) {
 		id := fmt.Sprintf("%d-%d", a.process, a.worker)
 		if a.thread == nil {
 			a.thread = holdfast.WithOwnerID(context.Background(), id)

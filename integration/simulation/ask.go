@@ -19,8 +19,10 @@ type acquireSpec struct {
 // drawSpec chooses how to acquire. An actor that already holds something never waits without a bound.
 func (a *actor) drawSpec(ctx context.Context, forever bool) acquireSpec {
 	q := acquireSpec{ctx: ctx, end: func() {}, lease: a.lease, calls: "try", bound: a.timeout}
-	if a.chance(0.2) {
+	if a.obstacle(0.2) {
 		q.fixed, q.lease = true, a.lease/2+time.Duration(a.Int64N(int64(a.lease/2))).Truncate(time.Millisecond)
+	} else if a.kind.backlog {
+		q.fixed = a.chance(0.7)
 	}
 	switch {
 	case forever && a.chance(0.5):

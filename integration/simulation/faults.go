@@ -39,6 +39,17 @@ func commandFault(what string, fate func(lasts time.Duration) link.Fate) action 
 	}}
 }
 
+// atUpdate postpones a fault until its client sends an update. In a backlog, most of those are handoffs.
+func atUpdate(a action) action {
+	return action{what: "at this or the next update, " + a.what, do: func(w *world, c *client, command []byte, f fault) link.Fate {
+		if !strings.Contains(describe(command), "update.lua") {
+			c.postpone(f)
+			return link.Fate{}
+		}
+		return a.do(w, c, command, f)
+	}}
+}
+
 var (
 	lateCommand = commandFault("the command is late", func(d time.Duration) link.Fate { return link.Fate{Late: d} })
 	lateAnswer  = commandFault("the reply is delayed", func(d time.Duration) link.Fate { return link.Fate{AnswerLate: d} })

@@ -18,6 +18,8 @@ type kind struct {
 	queues   bool // faults damage its queue of clients
 	// replicated means that the server has a replica, for which the clients wait.
 	replicated bool
+	// backlog means that many callers of each client wait for short holds, so that the client passes the lock among them.
+	backlog bool
 }
 
 var kinds = []kind{
@@ -32,6 +34,8 @@ var kinds = []kind{
 	{name: "expirable", is: history.Expirable, names: 1, use: (*actor).useExpirable, numbered: true, queues: true},
 	{name: "latch", is: history.Latch, names: 1, use: (*actor).useLatch, numbered: true},
 	{name: "limiter", is: history.Limiter, names: 1, use: (*actor).useLimiter, numbered: true, queues: true},
+	{name: "backlog-lock", is: history.Lock, names: 1, use: (*actor).useLock, queues: true, backlog: true},
+	{name: "backlog-rw", is: history.RW, names: 1, use: (*actor).useRWLock, queues: true, backlog: true},
 	{name: "replicated-lock", is: history.Lock, names: 1, use: (*actor).useLock, replicated: true},
 	{name: "replicated-fair", is: history.Fair, names: 1, use: (*actor).useFairLock, replicated: true},
 	{name: "replicated-fenced", is: history.Fenced, names: 1, use: (*actor).useFencedLock, replicated: true},

@@ -159,7 +159,7 @@ func (a *actor) acquire(v visit, ctx context.Context, l rlock.Locker) (h *rlock.
 	if q.calls == "wait" {
 		opts = append(opts, holdfast.Wait(q.d))
 	}
-	if !v.inside && !v.reads && a.chance(0.2) {
+	if !v.inside && !v.reads && a.obstacle(0.2) {
 		op.AtLeast = a.randomDuration() + time.Millisecond
 		opts = append(opts, holdfast.AtLeast(op.AtLeast))
 	}
@@ -184,7 +184,7 @@ func (a *actor) acquire(v visit, ctx context.Context, l rlock.Locker) (h *rlock.
 	}
 	a.watch(id, h.Context())
 	a.trackHold(v, id, h)
-	if q.fixed && a.chance(0.3) { // until the last moment before others can acquire
+	if q.fixed && a.obstacle(0.3) { // until the last moment before others can acquire
 		<-h.Context().Done()
 	}
 	return h, id

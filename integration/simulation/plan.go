@@ -46,6 +46,12 @@ func newPlan(seed uint64, k kind) plan {
 			p.addFault(r, pick(r, damages...).action(), time.Millisecond, p.pace)
 		}
 	}
+	if k.backlog {
+		for range 1 + r.IntN(3) {
+			p.addFault(r, atUpdate(pick(r, all...)), time.Millisecond, p.lease)
+			p.faults[len(p.faults)-1].nth = 1 + r.IntN(p.steps*p.actors) // while the backlog lasts
+		}
+	}
 	return p
 }
 
@@ -85,7 +91,12 @@ func planOf(seed uint64, k kind, from []action) plan {
 	if k.polls { // hundreds of times a second
 		p.pace = min(p.pace, 50*time.Millisecond)
 	}
-	p.drawFleet()
+	if k.backlog {
+		p.actors = 5 + r.IntN(6)
+		p.pace = time.Millisecond
+	} else {
+		p.drawFleet()
+	}
 	longest := 5 * time.Minute
 	if r.IntN(2) == 0 { // roughly the length of the history
 		longest = 10 * p.pace * time.Duration(p.steps)
