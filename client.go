@@ -138,7 +138,6 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 
 func newClient(rdb redis.UniversalClient, owned io.Closer, sentinels checkup.Sentinels, longDelays []dial.Delay, set settings) *Client {
 	s := set.svc
-	hasLogger := s.Log != nil
 	s.QueueLogs()
 	set.combineObservers()
 	s.ClientID = set.label + "/" + uuid.NewString()
@@ -212,7 +211,7 @@ func newClient(rdb redis.UniversalClient, owned io.Closer, sentinels checkup.Sen
 	warnings := set.warn(longDelays)
 	c := &Client{services: s, owned: owned, checker: checkup.New(s, wire, sentinels, warnings), stopAcquiring: sync.OnceFunc(func() { close(closing) })}
 	c.byName = NamedLocks{client: c}
-	if hasLogger {
+	if s.HasLogger() {
 		c.logger = s.Log
 	}
 	return c

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/report"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/slip"
 )
 
 // maxBlockers bounds SlowWait.BlockedBy: a semaphore can have thousands of holders.
@@ -118,7 +119,7 @@ func Announce(s *core.Services, c report.Cycle, now int64) error {
 	if c[0].Waiter.Breakable {
 		victim = d.Steps[0].Label()
 	}
-	s.Log.Error("holdfast: deadlock", "name", w.Name, "cycle", d.String(), "victim", victim)
+	s.Log.ErrorContext(slip.AtLine(w.Where), "holdfast: deadlock", "name", w.Name, "cycle", d.String(), "victim", victim)
 	s.EmitLater(DeadlockFound{
 		Subject:  hold.Subject{Name: w.Name, Kind: w.Kind, Permits: 1, Context: context.Background()},
 		Deadlock: d,

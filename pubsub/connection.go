@@ -156,7 +156,7 @@ func (l *link) read(ps *redis.PubSub) error {
 			return err
 		}
 		if rejected := l.receive(msg, err); rejected != "" {
-			ctx := slip.Mark("")
+			ctx := slip.Once("")
 			if script.Temporary(transport.WrapError(err)) { // no fault of the set-up
 				ctx = context.Background()
 			}

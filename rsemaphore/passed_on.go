@@ -129,31 +129,31 @@ func abandonOp(grants []*grant) numbered.Operation {
 	return e.passOn(e.applyDefault(numbered.Operation{Verb: "abandon", Args: args, OnCancel: numbered.Deliver}))
 }
 
+const lossMessage = "holdfast: permit lost"
+
 // logLoss logs that a permit has ended without a release. If its fixed lease has expired and the user has its ID, the permit
 // may have been passed on, so one look at Redis decides the level. Without that look nothing is logged.
 func (g *grant) logLoss(cause error) {
-	const message = "holdfast: permit lost"
 	svc := g.sem.obj.Svc
-	logAt := func(level slog.Level) {
-		svc.Log.Log(context.Background(), level, message, "name", g.lease.Name, "permit", g.lease.Field, "why", cause)
-	}
+	attrs := []any{"name", g.lease.Name, "permit", g.lease.Field, "why", cause}
 	look := func() {
 		switch n, err := g.sem.readCounts(context.Background(), string(g.id)); {
 		case errors.Is(err, errs.ErrClosed): // the permit may well be held
-			logAt(slog.LevelWarn)
+			svc.Log.Warn(lossMessage, attrs...)
 		case err == nil && n.expiry == 0: // Redis can't tell a release from a loss
-			svc.WarnAboutCode(g.callSite, message+"? ignore this if another process has released it by its ID",
-				"name", g.lease.Name, "permit", g.lease.Field, "why", cause, "taken", g.callSite)
+			svc.LogExpiry(slog.LevelWarn, g.callSite, lossMessage+"? ignore this if another process has released it by its ID", attrs...)
 		case err != nil || n.expiry <= g.askedUntil.Load():
-			logAt(slog.LevelError)
+			svc.LogExpiry(slog.LevelError, g.callSite, lossMessage, attrs...)
 		default:
 			svc.Log.Info("holdfast: a permit's lease has ended here, and another client has extended it", "name", g.lease.Name, "permit", g.lease.Field)
 		}
 	}
-	hasExpired := g.isFixed() && !errors.Is(cause, errs.ErrHeldTooLong) && g.lease.Passed(time.Now())
-	if !hasExpired || !g.isIDKnown.Load() {
-		logAt(slog.LevelError)
-	} else if svc.MayQueryForError(message, g.callSite) && !svc.Tasks.Go(look) {
-		logAt(slog.LevelWarn)
+	switch hasExpired := g.isFixed() && !errors.Is(cause, errs.ErrHeldTooLong) && g.lease.Passed(time.Now()); {
+	case !hasExpired:
+		svc.LogAboutHold(slog.LevelError, g.callSite, lossMessage, attrs...)
+	case !g.isIDKnown.Load():
+		svc.LogExpiry(slog.LevelError, g.callSite, lossMessage, attrs...)
+	case svc.MayQueryForExpiry(g.callSite) && !svc.Tasks.Go(look):
+		svc.Log.Warn(lossMessage, attrs...)
 	}
 }

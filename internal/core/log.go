@@ -16,11 +16,11 @@ import (
 // it gets the defaultHandler.
 func (s *Services) QueueLogs() {
 	if s.Log == nil {
-		s.Log = slog.New(newDefaultHandler(&s.logs))
+		s.Log = slog.New(newDefaultHandler(&s.Repeats, &s.logs))
 	} else if h := s.Log.Handler(); h != slog.DiscardHandler {
 		s.Log = slog.New(queuedHandler{next: h, logQueue: &s.logs})
 	}
-	s.Setup.log = s.Log
+	s.Setup = Setup{log: s.Log, repeats: &s.Repeats}
 }
 
 // Flush blocks until the queued events and log records are delivered, or until the deadline.

@@ -3,66 +3,57 @@ package core
 import (
 	"context"
 	"log/slog"
-	"sync"
 
-	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/slip"
 )
 
-// defaultHandler is the handler of a client without a logger. It sends slog.Default the first record of each kind of
-// error, and of each kind of warning that has a slip.Mark.
+// defaultHandler is the handler of a client without a logger. It sends slog.Default the errors, and the warnings that have a
+// slip.Mark, without their repetitions. docs/logs.md has the rules.
 type defaultHandler struct {
-	seen   *sync.Map // of recordKind
-	queue  *logQueue
-	derive func(slog.Handler) slog.Handler // adds the attributes and groups of this handler
+	repeats *slip.Repeats
+	queue   *logQueue
+	derive  func(slog.Handler) slog.Handler // adds the attributes and groups of this handler
 }
 
-// recordKind is what records must share to count as repetitions. Messages are constant, so the kinds are few.
-type recordKind struct{ message, topic string }
+func newDefaultHandler(repeats *slip.Repeats, queue *logQueue) defaultHandler {
+	return defaultHandler{repeats: repeats, queue: queue, derive: func(h slog.Handler) slog.Handler { return h }}
+}
 
-func newDefaultHandler(queue *logQueue) defaultHandler {
-	return defaultHandler{seen: new(sync.Map), queue: queue, derive: func(h slog.Handler) slog.Handler { return h }}
+// HasLogger reports whether the user has given the client a logger. Call it after QueueLogs.
+func (s *Services) HasLogger() bool {
+	_, isDefault := s.Log.Handler().(defaultHandler)
+	return !isDefault
 }
 
 // Enabled implements slog.Handler.
 func (defaultHandler) Enabled(ctx context.Context, level slog.Level) bool {
-	_, isMarked := slip.TopicOf(ctx)
+	_, isMarked := slip.MarkOf(ctx)
 	return isMarked || level >= slog.LevelError
 }
 
 // Handle implements slog.Handler. It looks up the default each time, because a program may set it after it has created
 // its client.
 func (h defaultHandler) Handle(ctx context.Context, r slog.Record) error {
-	topic, _ := slip.TopicOf(ctx)
-	if _, isRepeated := h.seen.LoadOrStore(recordKind{r.Message, topic}, true); isRepeated {
-		return nil
+	mark, isMarked := slip.MarkOf(ctx)
+	if !isMarked {
+		mark.Interval = slip.RepeatInterval
+	}
+	if mark.Interval > 0 {
+		if _, isDue := h.repeats.Admit(r.Message, mark.Topic, mark.Interval); !isDue {
+			return nil
+		}
 	}
 	r = r.Clone()
-	r.AddAttrs(slog.String("note", "first of its kind; holdfast.WithLogger shows all"))
+	r.AddAttrs(slog.String("note", "repetitions are omitted; holdfast.WithLogger shows all kinds of records"))
 	return h.derive(queuedHandler{next: slog.Default().Handler(), logQueue: h.queue}).Handle(ctx, r)
 }
 
 // WithAttrs implements slog.Handler.
 func (h defaultHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return defaultHandler{h.seen, h.queue, func(next slog.Handler) slog.Handler { return h.derive(next).WithAttrs(attrs) }}
+	return defaultHandler{h.repeats, h.queue, func(next slog.Handler) slog.Handler { return h.derive(next).WithAttrs(attrs) }}
 }
 
 // WithGroup implements slog.Handler.
 func (h defaultHandler) WithGroup(name string) slog.Handler {
-	return defaultHandler{h.seen, h.queue, func(next slog.Handler) slog.Handler { return h.derive(next).WithGroup(name) }}
-}
-
-// MayQueryForError reports whether an error with the given message is worth a command that decides whether to log it.
-// Without a logger, that is true once a minute for each line of the user's, and only until such an error has been shown.
-// A line whose queries find no error thus keeps costing one a minute, or else it would hide a later error.
-func (s *Services) MayQueryForError(message string, site hold.CallSite) bool {
-	h, isDefault := s.Log.Handler().(defaultHandler)
-	if !isDefault {
-		return s.Log.Handler() != slog.DiscardHandler
-	}
-	if _, isShown := h.seen.Load(recordKind{message: message}); isShown {
-		return false
-	}
-	_, isDue := s.codeWarnings.admit(message, site)
-	return isDue
+	return defaultHandler{h.repeats, h.queue, func(next slog.Handler) slog.Handler { return h.derive(next).WithGroup(name) }}
 }

@@ -34,9 +34,4 @@ func TestDefaultLogDoesNotGrowWithTheNumberOfNames(t *testing.T) {
 	require.Len(t, lines, 2)
 	require.Contains(t, lines[0], "msg=lost name=0 hold.age=1")
 	require.Contains(t, lines[1], `msg="waiting for itself?" name=0`)
-	kinds := 0
-	for range s.Log.Handler().(defaultHandler).seen.Range {
-		kinds++
-	}
-	require.Equal(t, 2, kinds)
 }

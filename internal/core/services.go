@@ -55,6 +55,7 @@ type Services struct {
 	MapName func(string) string
 	Log     *slog.Logger
 	Setup   Setup
+	Repeats slip.Repeats
 	// Observe receives events. It is nil if there is no observer. Call it through Emit.
 	Observe func(hold.Event)
 	// Instruments are called only if there is an observer too.
@@ -70,10 +71,8 @@ type Services struct {
 	pending int           // requests in flight that a shutdown must not cut off
 	idle    chan struct{} // closed when pending drops to 0; nil if nobody waits for that
 
-	handles        sync.Map  // handle being resumed -> channel that is closed afterwards
-	publishWarning sync.Once // limits WarnPublishDenied to one log line
-	codeWarnings   codeWarnings
-	omitted        omittedErrors
+	handles sync.Map // handle being resumed -> channel that is closed afterwards
+	omitted omittedErrors
 
 	lastOverdueCheck atomic.Pointer[time.Time] // see StartCheck
 }
@@ -111,15 +110,15 @@ func (s *Services) ReportsKey() (key string, err error) {
 
 // WarnPublishDenied logs, once per client, that a script was not allowed to publish.
 func (s *Services) WarnPublishDenied(key string) {
-	s.publishWarning.Do(func() {
-		s.Log.WarnContext(slip.Mark(""), "holdfast: PUBLISH is denied, so waiters fall back to polling; grant this user the lock's channels",
-			"key", key)
-	})
+	const message = "holdfast: PUBLISH is denied, so waiters fall back to polling; grant this user the lock's channels"
+	if _, isDue := s.Repeats.Admit(message, "", slip.Forever); isDue {
+		s.Log.WarnContext(slip.Admitted(), message, "key", key)
+	}
 }
 
 // WarnQueueDenied logs that a script could not use the queue of clients.
 func (s *Services) WarnQueueDenied(key string) {
-	s.Log.WarnContext(slip.Mark(""), "holdfast: the queue of waiting clients is denied, so they race for each release; grant this user the permissions in docs/acl.md",
+	s.Log.WarnContext(slip.Once(""), "holdfast: the queue of waiting clients is denied, so they race for each release; grant this user the permissions in docs/acl.md",
 		"key", sched.QueueKey(key))
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -44,16 +43,19 @@ func TextWarning(what, text, cause string) Warning {
 
 // Setup logs the warnings about a client's set-up, each once. The zero value logs nothing.
 type Setup struct {
-	log    *slog.Logger
-	logged sync.Map // of topics, which are strings of a small fixed set
+	log     *slog.Logger
+	repeats *slip.Repeats
 }
 
 // Warn logs w, unless a warning with the same topic was logged before.
 func (s *Setup) Warn(topic string, w Warning) { s.warnTo(nil, topic, w) }
 
 func (s *Setup) warnTo(log *slog.Logger, topic string, w Warning) {
-	if _, isRepeated := s.logged.LoadOrStore(topic, true); !isRepeated && s.log != nil {
-		cmp.Or(log, s.log).Log(slip.Mark(topic), w.Level, "holdfast: "+w.Message, "detail", w.Detail, "advice", w.Advice)
+	if s.log == nil {
+		return
+	}
+	if _, isDue := s.repeats.Admit("set-up", topic, slip.Forever); isDue {
+		cmp.Or(log, s.log).Log(slip.Admitted(), w.Level, "holdfast: "+w.Message, "detail", w.Detail, "advice", w.Advice)
 	}
 }
 

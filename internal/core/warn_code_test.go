@@ -13,19 +13,17 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 )
 
-func TestStoredLimitIsLoggedOnceAMinutePerKindAndLine(t *testing.T) {
+func TestStoredLimitIsLoggedOnceAnHourPerLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		s := &Services{Log: slog.New(slog.NewTextHandler(&log, nil))}
 		for i := range 1000 {
 			s.WarnStoredLimit(StoredLimit{Kind: "limiter", Name: strconv.Itoa(i)})
 		}
-		s.WarnStoredLimit(StoredLimit{Kind: "semaphore"})
 		s.WarnStoredLimit(StoredLimit{Kind: "semaphore", Site: hold.CallSiteAt(0)})
-		require.Equal(t, 3, strings.Count(log.String(), "\n"))
-		require.Len(t, s.codeWarnings.last, 3)
+		require.Equal(t, 2, strings.Count(log.String(), "\n"))
 
-		time.Sleep(time.Minute)
+		time.Sleep(time.Hour)
 		s.WarnStoredLimit(StoredLimit{Kind: "limiter"})
 		require.Contains(t, log.String(), "suppressed=999")
 	})

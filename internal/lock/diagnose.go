@@ -18,16 +18,7 @@ const (
 	// sameLineWarnAfter replaces deadlockWarnAfter if the hold was acquired at the waiter's own line. That is nearly
 	// always another request, and only rarely a recursion.
 	sameLineWarnAfter = 10 * time.Second
-	// deadlockWarnInterval limits the warnings, because most such waits are legitimate.
-	deadlockWarnInterval = time.Hour
 )
-
-// warningKey identifies one of the two warnings for one lock and one waiting line.
-type warningKey struct {
-	name   string
-	waits  hold.CallSite
-	nested bool // the waiter's context derives from a hold of this lock
-}
 
 // warnSlowWaitersLocked warns about the waiters that look stuck behind a local hold.
 func (e *entry) warnSlowWaitersLocked(now time.Time) {
@@ -44,7 +35,7 @@ func (e *entry) warnSlowWaitersLocked(now time.Time) {
 		if g := e.lastingBlockerLocked(w); g != nil && g.callSite == w.req.callSite && e.liveEnclosingLocked(&w.req.scope) == nil {
 			toWarnLater.push(w)
 		} else if g != nil {
-			e.warnSelfDeadlockLocked(now, &w.req, g.callSite)
+			e.warnSelfDeadlockLocked(&w.req, g.callSite)
 		}
 	}
 	for w := toWarnLater.first(); w != nil; w = toWarnLater.first() {
@@ -54,7 +45,7 @@ func (e *entry) warnSlowWaitersLocked(now time.Time) {
 		}
 		toWarnLater.dropFirst()
 		if g := e.lastingBlockerLocked(w); g != nil {
-			e.warnSelfDeadlockLocked(now, &w.req, g.callSite)
+			e.warnSelfDeadlockLocked(&w.req, g.callSite)
 		}
 	}
 }
@@ -66,7 +57,7 @@ func (e *entry) warnLeavingWaiterLocked(now time.Time, w *waiter, cancelErr erro
 		return
 	}
 	if g := e.lastingBlockerLocked(w); g != nil && task.IsClosed(g.callerDone) {
-		e.warnSelfDeadlockLocked(now, &w.req, g.callSite)
+		e.warnSelfDeadlockLocked(&w.req, g.callSite)
 	}
 }
 
@@ -87,25 +78,21 @@ func (e *entry) lastingBlockerLocked(w *waiter) *grant {
 }
 
 // warnSelfDeadlockLocked logs that a waiter may be waiting for a hold that can't end until it returns.
-func (e *entry) warnSelfDeadlockLocked(now time.Time, req *request, blocker hold.CallSite) {
+func (e *entry) warnSelfDeadlockLocked(req *request, blocker hold.CallSite) {
 	if req.role == hold.Standing { // a candidate or a job is meant to wait for its rivals
 		return
 	}
 	inside := e.liveEnclosingLocked(&req.scope)
-	key := warningKey{name: e.name, waits: req.callSite, nested: inside != nil}
-	if now.Sub(e.table.warned.get(key)) < deadlockWarnInterval {
-		return
-	}
-	e.table.warned.set(key, now)
+	waits := req.callSite
 	e.afterUnlockLocked(func() {
-		if key.nested {
-			e.svc.WarnAboutCode(key.waits, "holdfast: waiting for itself? this call's context derives from an earlier hold of the lock, not from the latest one: "+
+		if inside != nil {
+			e.svc.WarnAboutCode(waits, "holdfast: waiting for itself? this call's context derives from an earlier hold of the lock, not from the latest one: "+
 				"if the call is nested in the latest hold, use that hold's Context(); ignore this if goroutines are taking turns inside the earlier hold",
-				"name", e.name, "inside", inside.callSite, "held", blocker, "waits", key.waits)
+				"name", e.name, "inside", inside.callSite, "held", blocker, "waits", waits)
 			return
 		}
-		e.svc.WarnAboutCode(key.waits, "holdfast: waiting for another hold of this process: if that holder waits for this call, pass the call its Hold.Context(); "+
-			"ignore this if the holder is another request that is only slow", "name", e.name, "held", blocker, "waits", key.waits)
+		e.svc.WarnAboutCode(waits, "holdfast: waiting for another hold of this process: if that holder waits for this call, pass the call its Hold.Context(); "+
+			"ignore this if the holder is another request that is only slow", "name", e.name, "held", blocker, "waits", waits)
 	})
 }
 

@@ -1,6 +1,7 @@
 package lock
 
 import (
+	"log/slog"
 	"runtime"
 
 	"github.com/holdfast-go/holdfast/internal/core"
@@ -77,9 +78,10 @@ func (l leakedHold) log() {
 		outer = outer.outer()
 	}
 	if outer != nil && !outer.ended.Load() {
-		l.svc.WarnAboutCode(l.site, "holdfast: a hold was dropped without Unlock, so it may leak: ignore this if the lock's Unlock gets the context that acquired it",
-			"name", l.name, "owner", l.holderID, "taken", l.site)
+		l.svc.LogAboutHold(slog.LevelWarn, l.site, "holdfast: a hold was dropped without Unlock, so it may leak: ignore this if the lock's Unlock gets the context that acquired it",
+			"name", l.name, "owner", l.holderID)
 		return
 	}
-	l.svc.Log.Error("holdfast: a hold was dropped without Unlock: it stays held until the client is closed", "name", l.name, "owner", l.holderID, "taken", l.site)
+	l.svc.LogAboutHold(slog.LevelError, l.site, "holdfast: a hold was dropped without Unlock: it stays held until the client is closed",
+		"name", l.name, "owner", l.holderID)
 }

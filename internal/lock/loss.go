@@ -2,6 +2,7 @@ package lock
 
 import (
 	"errors"
+	"log/slog"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -105,11 +106,16 @@ var errGoneAtRelease = errors.New("it was gone at its release")
 
 // logLoss logs that a grant has ended without a release. It must be called only once.
 func (g *grant) logLoss(why error) {
-	switch e, survives := g.entry, g.majority.SurvivesLoss(); {
+	const message = "holdfast: hold lost"
+	svc := g.entry.svc
+	attrs := []any{"name", g.entry.name, "owner", g.holderID, "why", why}
+	switch survives := g.majority.SurvivesLoss(); {
 	case errors.Is(why, errs.ErrClosed):
 	case survives:
-		e.svc.Log.Warn("holdfast: a member of a quorum was lost, but a majority is left", "name", e.name, "owner", g.holderID, "why", why)
+		svc.Log.Warn("holdfast: a member of a quorum was lost, but a majority is left", attrs...)
+	case isExpiry(why) && !g.lease.isRenewed():
+		svc.LogExpiry(slog.LevelError, g.callSite, message, attrs...)
 	default:
-		e.svc.Log.Error("holdfast: hold lost", "name", e.name, "owner", g.holderID, "why", why)
+		svc.LogAboutHold(slog.LevelError, g.callSite, message, attrs...)
 	}
 }

@@ -14,9 +14,6 @@ import (
 // can find the hold, because a sibling goroutine with the same context may have acquired it. The hold then leaks, and a
 // defer statement discards the error. So both warn if such a hold exists.
 
-// overlookedKey identifies the warning about one pair of lines, whatever the lock's name.
-type overlookedKey struct{ taken, asked hold.CallSite }
-
 // warnIsHeldOverlooks logs that IsHeld is false for a context that a live hold may have been acquired with.
 func (l *Lock) warnIsHeldOverlooks(scope *owner.Scope, asked hold.CallSite) {
 	l.warnOverlooked(scope, asked, isSameScope, "holdfast: IsHeld is false for a context that may have acquired the hold, so the lock may leak: "+
@@ -44,7 +41,7 @@ func isSameOrInnerScope(scope, taken *owner.Scope) bool {
 }
 
 func (l *Lock) warnOverlooked(scope *owner.Scope, asked hold.CallSite, matches scopeMatch, message string) {
-	if g := l.acquiredWith(scope, matches); g != nil && !l.table.overlooked.swap(overlookedKey{g.callSite, asked}, true) {
+	if g := l.acquiredWith(scope, matches); g != nil {
 		l.svc.WarnAboutCode(asked, message, "name", l.Name(), "taken", g.callSite, "asked", asked)
 	}
 }

@@ -22,10 +22,8 @@ type table struct {
 	mu      sync.Mutex // taken before entry.mu
 	entries map[entryKey]*entry
 
-	warned     boundedMap[warningKey, time.Time] // rate limit of deadlock warnings
-	overlooked boundedMap[overlookedKey, bool]   // the warnings about IsHeld and Unlock that were logged
-	lastEnd    boundedMap[ownerKey, errs.Reason] // how an explicit owner's last hold ended
-	impatient  boundedMap[entryKey, time.Time]   // see Lock.PausePatience
+	lastEnd   boundedMap[ownerKey, errs.Reason] // how an explicit owner's last hold ended
+	impatient boundedMap[entryKey, time.Time]   // see Lock.PausePatience
 }
 
 // entryKey identifies a lock: its key in Redis and its Kind.Layout.
@@ -119,16 +117,11 @@ func (m *boundedMap[K, V]) get(key K) V {
 	return m.values[key]
 }
 
-func (m *boundedMap[K, V]) set(key K, value V) { m.swap(key, value) }
-
-// swap sets the value of key, and returns its previous value.
-func (m *boundedMap[K, V]) swap(key K, value V) (previous V) {
+func (m *boundedMap[K, V]) set(key K, value V) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	previous = m.values[key]
 	if m.values == nil || len(m.values) >= boundedMapSize {
 		m.values = make(map[K]V)
 	}
 	m.values[key] = value
-	return previous
 }

@@ -242,7 +242,7 @@ func (r *Reporter) onExchanged(stored part, req request, view View, err error) {
 		r.warnUnpublished(req.key, errFull)
 	}
 	if view.readDenied && r.reads.refused(now, maxBackoff) {
-		r.cfg.Log.WarnContext(slip.Mark(""), "holdfast: may not read the reports of other clients, so deadlocks between clients go unnoticed; grant HMGET",
+		r.cfg.Log.WarnContext(slip.Once(""), "holdfast: may not read the reports of other clients, so deadlocks between clients go unnoticed; grant HMGET",
 			"key", req.key)
 	} else if !view.readDenied && req.fetch != fetchNone {
 		r.reads = backoff{}
@@ -258,7 +258,7 @@ func (r *Reporter) onExchanged(stored part, req request, view View, err error) {
 func (r *Reporter) warnUnpublished(key string, cause error) {
 	ctx := context.Background()
 	if errors.Is(cause, errs.ErrDenied) {
-		ctx = slip.Mark("")
+		ctx = slip.Once("")
 	}
 	r.cfg.Log.WarnContext(ctx, "holdfast: could not publish slow waits and long holds; locks are not affected", "key", key, "cause", cause)
 }

@@ -1,18 +1,34 @@
 package slip
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
-type topicKey struct{}
-
-// Mark returns the context for a log record about a mistake in the user's set-up or code. A client without a logger shows
-// the first such record for each message and topic. So topic must come from a small set, such as causes or source
-// lines, and must not contain a name.
-func Mark(topic string) context.Context {
-	return context.WithValue(context.Background(), topicKey{}, topic)
+// Mark says that a client without a logger shows a log record, and how often. It is passed in the record's context.
+type Mark struct {
+	// Topic is what records must share, besides their message, to count as repetitions. It must come from a small set, such as
+	// causes or source lines, and must not contain a name.
+	Topic string
+	// Interval is the least time between two repetitions.
+	Interval time.Duration
 }
 
-// TopicOf returns the topic of a context from Mark.
-func TopicOf(ctx context.Context) (topic string, isMarked bool) {
-	topic, isMarked = ctx.Value(topicKey{}).(string)
-	return topic, isMarked
+type markKey struct{}
+
+func (m Mark) context() context.Context { return context.WithValue(context.Background(), markKey{}, m) }
+
+// Once returns the context for a record that is shown once for its topic.
+func Once(topic string) context.Context { return Mark{topic, Forever}.context() }
+
+// AtLine returns the context for a record that is shown once per RepeatInterval for a line of the user's code.
+func AtLine(line string) context.Context { return Mark{line, RepeatInterval}.context() }
+
+// Admitted returns the context for a record that is always shown, because Repeats.Admit has admitted it.
+func Admitted() context.Context { return Mark{}.context() }
+
+// MarkOf returns the mark in a record's context.
+func MarkOf(ctx context.Context) (m Mark, isMarked bool) {
+	m, isMarked = ctx.Value(markKey{}).(Mark)
+	return m, isMarked
 }

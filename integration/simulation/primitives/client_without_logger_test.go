@@ -405,21 +405,21 @@ func TestQuorumLogsAnErrorOnlyWhenItsMajorityIsLost(t *testing.T) {
 	})
 }
 
-func TestHarmlessWarningDoesNotHideThatOfAnotherLine(t *testing.T) {
+func TestWarningIsShownOnceAnHourForEachLine(t *testing.T) {
 	playWithDefaultLog(t, "", 1, func(s scene) {
 		c := s.Connect()
 		require.NoError(s, c.ExpirableSemaphore("permits").SetPermits(s.Ctx, 1))
 		l, sem := c.Lock("a"), c.ExpirableSemaphore("permits").WithDefault(2)
 		defer s.unlock(s.lock(l))
-		for range 2 {
+		for range 3 { // the second round is within the hour
 			s.hang(func(ctx context.Context) error { return l.Do(ctx, nothing) })
 			s.hang(func(ctx context.Context) error { return l.Do(ctx, nothing) })
 			require.NoError(s, sem.Do(s.Ctx, nothing))
 			require.NoError(s, sem.Do(s.Ctx, nothing))
-			time.Sleep(2 * time.Hour)
+			time.Sleep(40 * time.Minute)
 		}
-		require.Len(s, s.logged("waiting for another hold"), 2)
-		require.Len(s, s.logged("a stored limit differs"), 2)
+		require.Len(s, s.logged("waiting for another hold"), 4)
+		require.Len(s, s.logged("a stored limit differs"), 4)
 	})
 }
 
@@ -465,4 +465,30 @@ func TestPermitThatWasPassedOnDoesNotHideALaterLoss(t *testing.T) {
 		}
 		s.requireShown(`level=ERROR msg="holdfast: permit lost"`)
 	})
+}
+
+func TestCooldownIsShownOnceAndHidesNoLoss(t *testing.T) {
+	type do func(context.Context, func(context.Context) error, ...rlock.Option) error
+	for name, open := range map[string]func(c *holdfast.Client) do{
+		"hold":   func(c *holdfast.Client) do { return c.Lock("a").Do },
+		"permit": func(c *holdfast.Client) do { return onePermit(c).Do },
+	} {
+		playWithDefaultLog(t, name, 1, func(s scene) {
+			do := open(s.Connect())
+			lose := func(ctx context.Context) error { return s.Admin.FlushAll(ctx).Err() }
+			var first, second string
+			for range 3 { // the second round is within the hour
+				for _, work := range []func(context.Context) error{outlast, lose} {
+					first = lineBelow()
+					require.ErrorIs(s, do(s.Ctx, work, holdfast.Lease(time.Second)), holdfast.ErrLost)
+				}
+				second = lineBelow()
+				require.ErrorIs(s, do(s.Ctx, lose), holdfast.ErrLost)
+				time.Sleep(40 * time.Minute)
+			}
+			require.Len(s, s.logged("lease expired"), 1)
+			require.Len(s, s.logged("taken="+first), 3)
+			require.Len(s, s.logged("taken="+second), 2)
+		})
+	}
 }
