@@ -213,6 +213,8 @@ func (s *settings) newReporter() *report.Reporter {
 		Runner:     svc.Runner,
 		Tasks:      svc.Tasks,
 		Log:        svc.Log,
+		HasLogger:  svc.HasLogger(),
+		Repeats:    &svc.Repeats,
 		Sources:    svc.ReportSources,
 		Break:      s.breakDeadlocks,
 		OnDeadlock: func(c report.Cycle, now int64) error { return inspect.Announce(svc, c, now) },

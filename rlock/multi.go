@@ -165,6 +165,8 @@ func (l *MultiLock) acquire(c compositeCall) (*Hold, error) {
 	l.releaseExpired(ctx)
 	plan, expiredRounds := roundPlan{awaitsLead: l.beginsByWaiting(&c)}, 0
 	var delay time.Duration
+	endReport := func() {}
+	defer func() { endReport() }()
 	for {
 		r := &multiRound{roundPlan: plan, call: c, members: l.members, history: history, holds: make([]*Hold, len(l.members))}
 		failed, err := r.run()
@@ -186,6 +188,8 @@ func (l *MultiLock) acquire(c compositeCall) (*Hold, error) {
 		if !retryable || ctx.Err() != nil || !c.waits || c.deadlinePassed() || expiredRounds == maxExpiredRounds {
 			return nil, l.wrapError(ctx, failed, err)
 		}
+		endReport()
+		endReport = c.reportRetry(history.start, cmp.Or(failed, &l.members[0]), err)
 		hasWaited := r.isPatient && errors.Is(err, errs.ErrNotAcquired)
 		if history.rounds > 0 && !hasWaited {
 			delay = r.backoff().After(delay)

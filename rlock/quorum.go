@@ -204,7 +204,6 @@ func (l *QuorumLock) acquire(call compositeCall) (_ *Hold, err error) {
 		majority = new(hold.Majority)
 	}
 	call.memberOpts = slices.Clip(append(call.memberOpts, hold.AsQuorumMember(majority)))
-	defer l.reportWait(&call)()
 	c := &quorumCall{compositeCall: call, lock: l, parentCtx: ctx, majority: majority, lease: cmp.Or(call.opts.Lease, l.lease)}
 	c.memberTimeout = memberTimeoutFor(c.lease)
 	if owner.From(ctx) == nil { // one owner for all members
@@ -215,6 +214,7 @@ func (l *QuorumLock) acquire(call compositeCall) (_ *Hold, err error) {
 		c.queue = c.caller.queue
 	}
 	defer c.leaveQueue()
+	defer c.reportWait()()
 	seen := newBlockers(ctx, len(l.members))
 	retryEnd := time.Now().Add(l.retryWindow(c.opts.MinHold))
 	timeout := c.memberTimeout

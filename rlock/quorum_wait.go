@@ -10,9 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/owner"
-	"github.com/holdfast-go/holdfast/internal/report"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
@@ -48,22 +46,6 @@ func (l *QuorumLock) enqueue(ctx context.Context, c *compositeCall) *queuedCalle
 	}
 	slices.Sort(trips)
 	return joinQueue(ctx, l.queueKey, trips[l.need-1], c.opts.UseBy)
-}
-
-// reportWait makes a call that waits visible in the reports of each member's client, until end is called.
-func (l *QuorumLock) reportWait(c *compositeCall) (end func()) {
-	var ends []func()
-	for _, m := range l.members {
-		if core := m.core(); core != nil && c.waits && !c.opts.Unreported {
-			item := report.LocalItem{Name: core.Name(), Key: m.site.Key, Kind: m.site.Kind, Role: hold.QuorumMember, Site: c.opts.CallSite}
-			ends = append(ends, core.Object().Svc.Reports.BeginWait(c.ctx, report.LocalWait{LocalItem: item}))
-		}
-	}
-	return func() {
-		for _, end := range ends {
-			end()
-		}
-	}
 }
 
 // holdsMember reports whether the caller holds a member. It must not queue then: the callers before it may be

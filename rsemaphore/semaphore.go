@@ -119,6 +119,9 @@ func (s *Semaphore) acquire(ctx context.Context, n int64, opts []Option, blockin
 	request := s.request(n, options, blocking)
 	request.What, request.Acquirer = opAcquire, countAcquirer{s}
 	_, err := s.obj.Acquire(ctx, object.Caller{Kind: "semaphore", Site: hold.CallSiteAt(2)}, request)
+	if err == nil {
+		s.obj.Svc.Reports.CountPermits(s.obj.RedisKey(), n)
+	}
 	err = options.Explain(err)
 	isReported := false
 	defer func() {
@@ -179,6 +182,7 @@ func (s *Semaphore) release(ctx context.Context, n int64, ifExists bool) (bool, 
 	if err := s.validateCount(opRelease, n, 1); err != nil {
 		return false, err
 	}
+	s.obj.Svc.Reports.CountPermits(s.obj.RedisKey(), -n)
 	existed, err := s.mutateAdd(ctx, opRelease, n, s.releaseOp(n, ifExists))
 	if existed || errors.Is(err, errs.ErrUncertain) || errors.Is(err, errs.ErrUnavailable) {
 		s.obj.Svc.Emit(hold.Released{Subject: s.subject(ctx, n), Err: err})

@@ -48,7 +48,7 @@ func (e *ensurer[T]) attempt(ctx context.Context, loadFirst bool, seal func(), r
 		return
 	}
 	a.state, a.err = attemptCallerFailed, errGoexit // unless TryLock returns: it calls the observer
-	h, err := e.lock.TryLock(withOwnOwner(context.WithoutCancel(ctx)), e.options.CallSite, e.singleAttempt)
+	h, err := e.lock.TryLock(withOwnOwner(context.WithoutCancel(ctx)), e.options.CallSite, e.singleAttempt, hold.Unreported)
 	if err != nil {
 		a.state, a.err = attemptNotLocked, err
 		return

@@ -121,7 +121,7 @@ func UseBy(t time.Time) Option {
 func Continues(o *Options) { o.Continues = true }
 
 // Unreported keeps a short wait out of the reports. A multi lock ends it by itself and releases its other members, so it is
-// no part of a deadlock.
+// no part of a deadlock. Ensure reports a wait of its own.
 func Unreported(o *Options) { o.Unreported = true }
 
 // Apply applies the options that aren't nil to target, and returns target.

@@ -9,16 +9,13 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/report"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-const (
-	// deadlockWarnAfter is how long a waiter is blocked by a local hold before that is logged.
-	deadlockWarnAfter = time.Second
-	// sameLineWarnAfter replaces deadlockWarnAfter if the hold was acquired at the waiter's own line. That is nearly
-	// always another request, and only rarely a recursion.
-	sameLineWarnAfter = 10 * time.Second
-)
+// deadlockWarnAfter is how long a waiter is blocked by a local hold before that is logged, if something suggests that the
+// hold is its own. Otherwise the holder is nearly always another request, and the warning waits until report.Stuck.
+const deadlockWarnAfter = time.Second
 
 // warnSlowWaitersLocked warns about the waiters that look stuck behind a local hold.
 func (e *entry) warnSlowWaitersLocked(now time.Time) {
@@ -32,32 +29,32 @@ func (e *entry) warnSlowWaitersLocked(now time.Time) {
 			break
 		}
 		toWarn.dropFirst()
-		if g := e.lastingBlockerLocked(w); g != nil && g.callSite == w.req.callSite && e.liveEnclosingLocked(&w.req.scope) == nil {
+		if g := e.lastingBlockerLocked(w); g != nil && e.liveEnclosingLocked(&w.req.scope) == nil {
 			toWarnLater.push(w)
 		} else if g != nil {
-			e.warnSelfDeadlockLocked(&w.req, g.callSite)
+			e.warnSelfDeadlockLocked(w, g.callSite)
 		}
 	}
 	for w := toWarnLater.first(); w != nil; w = toWarnLater.first() {
-		if at := w.req.start.Add(sameLineWarnAfter); now.Before(at) {
+		if at := w.req.start.Add(report.Stuck); now.Before(at) {
 			e.setTimerLocked(now, at)
 			break
 		}
 		toWarnLater.dropFirst()
 		if g := e.lastingBlockerLocked(w); g != nil {
-			e.warnSelfDeadlockLocked(&w.req, g.callSite)
+			e.warnSelfDeadlockLocked(w, g.callSite)
 		}
 	}
 }
 
-// warnLeavingWaiterLocked warns about a waiter whose deadline passes before sameLineWarnAfter, if the hold that has blocked it
+// warnLeavingWaiterLocked warns about a waiter whose deadline passes before report.Stuck, if the hold that has blocked it
 // looks like its own: that hold lasts although its context has ended too. cancelErr is as for cancelWaiterLocked.
 func (e *entry) warnLeavingWaiterLocked(now time.Time, w *waiter, cancelErr error) {
 	if w.state != waiterWaiting || !errors.Is(cancelErr, context.DeadlineExceeded) || now.Sub(w.req.start) < deadlockWarnAfter {
 		return
 	}
 	if g := e.lastingBlockerLocked(w); g != nil && task.IsClosed(g.callerDone) {
-		e.warnSelfDeadlockLocked(&w.req, g.callSite)
+		e.warnSelfDeadlockLocked(w, g.callSite)
 	}
 }
 
@@ -78,10 +75,12 @@ func (e *entry) lastingBlockerLocked(w *waiter) *grant {
 }
 
 // warnSelfDeadlockLocked logs that a waiter may be waiting for a hold that can't end until it returns.
-func (e *entry) warnSelfDeadlockLocked(req *request, blocker hold.CallSite) {
+func (e *entry) warnSelfDeadlockLocked(w *waiter, blocker hold.CallSite) {
+	req := &w.req
 	if req.role == hold.Standing { // a candidate or a job is meant to wait for its rivals
 		return
 	}
+	w.isWarnedOf = true
 	inside := e.liveEnclosingLocked(&req.scope)
 	waits := req.callSite
 	e.afterUnlockLocked(func() {

@@ -11,22 +11,23 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/report"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// The second counts from the start of the wait, not from the start of the hold.
-func TestWaitForLocalHoldIsLoggedAfterASecond(t *testing.T) {
+// The time counts from the start of the wait, not from the start of the hold.
+func TestWaitForLocalHoldIsLoggedAfterTenSeconds(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		log := &redistest.Diary{}
 		s.Log = slog.New(slog.NewTextHandler(log, nil))
 		l := s.lock(s.plain)
 		h, err := l.Lock(t.Context())
 		require.NoError(t, err)
-		time.Sleep(deadlockWarnAfter / 2)
+		time.Sleep(report.Stuck / 2)
 		start(func() (hold.Impl, error) { return l.Lock(t.Context()) })
 		_, err = l.Lock(h.Context()) // makes the timer fire earlier as well
 		require.NoError(t, err)
-		time.Sleep(deadlockWarnAfter - time.Millisecond)
+		time.Sleep(report.Stuck - time.Millisecond)
 		synctest.Wait()
 		require.Empty(t, log.String())
 		time.Sleep(time.Millisecond)
@@ -47,7 +48,7 @@ func TestEachDeadlockWarningHasItsOwnRateLimit(t *testing.T) {
 		require.NoError(t, err)
 		for _, ctx := range []context.Context{t.Context(), outer.Context(), t.Context(), outer.Context()} {
 			start(func() (hold.Impl, error) { return l.Lock(ctx) })
-			time.Sleep(deadlockWarnAfter)
+			time.Sleep(report.Stuck)
 			synctest.Wait()
 		}
 		require.Equal(t, 1, strings.Count(log.String(), "waiting for another hold of this process"))

@@ -22,11 +22,28 @@ func (t *table) ReportWaits(s *report.Snapshot) {
 func (e *entry) reportWaits(s *report.Snapshot) {
 	e.lock()
 	defer e.unlock()
-	if e.waiterCountLocked() == 0 {
+	if e.active == nil {
 		return
 	}
+	failure := e.active.retry.lastErr
+	lastError := func() error { return failure }
+	for _, op := range e.pending { // a re-entry or a rollback waits only for Redis
+		if w := op.waiter; w != nil && w.req.blocks {
+			s.AddWait(report.LocalWait{LocalItem: e.describeWaiterLocked(w), Unpublished: true, LastError: lastError})
+		}
+	}
+	waiters := e.active.waiters.list()
+	for _, w := range waiters {
+		if w.isWarnedOf && e.lastingBlockerLocked(w) != nil {
+			s.Explain(e.id.key, w.req.callSite)
+		}
+		isStuckTry := !w.req.blocks && s.Now.Sub(w.req.start) >= report.Stuck // as with a long command timeout
+		if isStuckTry && !w.req.unreported {
+			s.AddWait(report.LocalWait{LocalItem: e.describeWaiterLocked(w), Unpublished: true, LastError: lastError})
+		}
+	}
 	// A quorum reports its own wait, which outlasts its requests to the members.
-	waiters := slices.DeleteFunc(e.active.waiters.list(), func(w *waiter) bool {
+	waiters = slices.DeleteFunc(waiters, func(w *waiter) bool {
 		return !w.req.blocks || w.req.unreported || w.req.role == hold.QuorumMember
 	})
 	hasLongHold := e.grants.len() > 0 && s.IsSlow(e.grants.first().since)
@@ -38,13 +55,12 @@ func (e *entry) reportWaits(s *report.Snapshot) {
 			w.reportID = s.NewWaitID()
 		}
 		local := report.LocalWait{
-			LocalItem: report.LocalItem{
-				ID: w.reportID, Name: e.name, Key: e.id.key, Kind: w.req.kind.ID, Role: w.req.role, Since: w.req.start, Site: w.req.callSite,
-			},
-			Scope:   &w.req.scope,
-			Blocker: e.blockerForLocked(&w.req),
-			Behind:  w.line != nil && w.line.contender.IsBehind(),
-			Fail:    func(err error) { e.breakWait(w, err) },
+			LocalItem: e.describeWaiterLocked(w),
+			LastError: lastError,
+			Scope:     &w.req.scope,
+			Blocker:   e.blockerForLocked(&w.req),
+			Behind:    w.line != nil && w.line.contender.IsBehind(),
+			Fail:      func(err error) { e.breakWait(w, err) },
 		}
 		local.BehindWriter = e.active.contention.isBehindWriter(&w.req) && !e.blockedLocallyLocked(w)
 		if parent := e.liveEnclosingLocked(&w.req.scope); parent != nil {
@@ -52,6 +68,22 @@ func (e *entry) reportWaits(s *report.Snapshot) {
 		}
 		s.AddWait(local)
 	}
+}
+
+func (e *entry) describeWaiterLocked(w *waiter) report.LocalItem {
+	return report.LocalItem{ID: w.reportID, Name: e.name, Key: e.id.key, Kind: w.req.kind.ID, Role: w.req.role, Since: w.req.start, Site: w.req.callSite}
+}
+
+// LastError returns why the latest command for the lock got no reply, or nil.
+func (l *Lock) LastError() error {
+	e := l.ref()
+	defer e.unref()
+	e.lock()
+	defer e.unlock()
+	if e.active == nil {
+		return nil
+	}
+	return e.active.retry.lastErr
 }
 
 // blockerForLocked returns the holder ID that blocks a request, as far as it is known.

@@ -55,6 +55,7 @@ type waiter struct {
 
 	state        waiterState
 	mode         waitMode
+	isWarnedOf   bool   // see warnSelfDeadlockLocked
 	firstAttempt uint64 // number of the first attempt whose reply applies to it
 	staleReplies int    // successful replies that arrived too late to use
 	firstSeq     uint64 // sequence number of its first attempt to resume; 0 before that

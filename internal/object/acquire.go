@@ -1,6 +1,7 @@
 package object
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -21,6 +22,8 @@ type Caller struct {
 	// Reenters and Fail are those of report.LocalWait, for a call that waits for a lock.
 	Reenters uint64
 	Fail     func(error)
+
+	lastError func() error // see report.LocalWait
 }
 
 // BeginWait makes a call visible to reports if it waits, until end is called.
@@ -29,7 +32,7 @@ func (o *Object) BeginWait(ctx context.Context, c Caller, waits bool) (end func(
 		return func() {}
 	}
 	item := report.LocalItem{Name: o.name, Key: o.key, Kind: c.Kind, Role: c.Role, Site: c.Site}
-	return o.Svc.Reports.BeginWait(ctx, report.LocalWait{LocalItem: item, Reenters: c.Reenters, Fail: c.Fail})
+	return o.Svc.Reports.BeginWait(ctx, report.LocalWait{LocalItem: item, Reenters: c.Reenters, Fail: c.Fail, LastError: c.lastError})
 }
 
 // Await runs the wait loop for the object, and sets spec.Name. Errors are those of ValidateOpen and
@@ -58,6 +61,8 @@ func (o *Object) Acquire(ctx context.Context, caller Caller, request wait.Reques
 	}
 	o.Svc.BeginRequest()
 	defer o.Svc.EndRequest()
+	key, variant := request.Key, request.Variant
+	caller.lastError = func() error { return cmp.Or(sender{o}.LastError(), o.Svc.Waits.LastError(key, variant)) }
 	defer o.BeginWait(ctx, caller, request.Blocking || request.Wait > 0)()
 	request.Name, request.Site, request.Sender = o.name, caller.Site, sender{o}
 	grant, err := o.Svc.Waits.Enqueue(ctx, request)

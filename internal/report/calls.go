@@ -9,18 +9,23 @@ import (
 	"github.com/holdfast-go/holdfast/internal/owner"
 )
 
-// calls is the Source for the calls that wait for permits, latches, quorums and the creations of Ensure.
+// calls is the Source for the calls that wait for permits, latches, multi locks, quorums and the creations of Ensure.
 type calls struct {
 	mu      sync.Mutex
-	waiting list.List // of *LocalWait, oldest first
+	waiting list.List // of *LocalWait, in order of their BeginWait
 }
 
-// BeginWait records a call that may block, until end is called. It sets the ID, Since and Scope of w. r may be nil.
+// BeginWait records a call that may block, until end is called. It sets the ID and Scope of w, and Since if that is zero.
+// r may be nil.
 func (r *Reporter) BeginWait(ctx context.Context, w LocalWait) (end func()) {
 	if r == nil {
 		return func() {}
 	}
-	w.ID, w.Since, w.Scope = r.lastWaitID.Add(1), time.Now(), owner.ScopeOf(ctx)
+	w.ID = r.lastWaitID.Add(1)
+	w.Scope = owner.ScopeOf(ctx)
+	if w.Since.IsZero() {
+		w.Since = time.Now()
+	}
 	c := &r.calls
 	c.mu.Lock()
 	element := c.waiting.PushBack(&w)

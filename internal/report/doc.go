@@ -33,7 +33,8 @@
 //	reporter.go  the timer, and when a report is written
 //	store.go     writing and reading in Redis
 //	room.go      whose waits are stored when many clients report
-//	slow.go      the log line for a slow wait
+//	slow.go      the log record of a slow wait; slow_limit.go says which are logged
+//	permits.go   which semaphores the client holds permits of
 //	graph.go     finding cycles
 //	writers.go   the writers that a reader in a cycle is queued behind
 //	detect.go    confirming and breaking them

@@ -25,6 +25,9 @@ type Config struct {
 	Tasks   *task.Group
 	Log     *slog.Logger
 	Sources func() []Source
+	// HasLogger means that Log is the user's. Otherwise Repeats limits the records of slow waits.
+	HasLogger bool
+	Repeats   *slip.Repeats
 	// Break makes this client's waits eligible as the victim of a deadlock.
 	Break bool
 	// OnDeadlock is called once for each confirmed cycle that has a wait of this client. If the first wait of the
@@ -44,6 +47,7 @@ const (
 type Reporter struct {
 	cfg        Config
 	calls      calls
+	permits    heldPermits
 	lastWaitID atomic.Uint64
 	lastSeq    atomic.Uint64
 	awake      atomic.Bool // Wake was called since the last snapshot began
@@ -60,7 +64,7 @@ type Reporter struct {
 	writes, reads  backoff
 	room           room
 	wantedByOthers []Text
-	slow           slowLog
+	slowLimit      slowLimit
 	suspects       map[string]suspect // by Cycle.key
 }
 
@@ -85,7 +89,12 @@ func (b *backoff) refused(now time.Time, limit time.Duration) (first bool) {
 }
 
 // New returns a reporter. It sends nothing.
-func New(cfg Config) *Reporter { return &Reporter{cfg: cfg} }
+func New(cfg Config) *Reporter {
+	if cfg.HasLogger {
+		return &Reporter{cfg: cfg, slowLimit: limitByName{}}
+	}
+	return &Reporter{cfg: cfg, slowLimit: limitByLine{cfg.Repeats}}
+}
 
 // Wake makes sure that a snapshot follows. Call it after a source has gained a wait or a hold. r may be nil.
 func (r *Reporter) Wake() {
@@ -113,7 +122,7 @@ func (r *Reporter) tick() {
 	holds := s.encodeHolds(&waits)
 	waits.TakenAt, holds.TakenAt = takenAt, takenAt
 	own := &Report{Client: r.cfg.Client, Seq: r.lastSeq.Add(1), part: merged(waits, holds)}
-	toLog := r.slow.due(s.Now, own)
+	toLog := r.dueWaits(s)
 
 	priority := s.priority(waits.Waits)
 	if len(waits.Waits) > 0 && !r.room.admitsWaits(s.Now, priority) {
@@ -132,8 +141,7 @@ func (r *Reporter) tick() {
 			if written == nil {
 				return
 			}
-			view, err = r.exchange(r.cfg.Tasks.Context(), req)
-			close(written)
+			view, err = r.exchangeAndLog(req, written)
 		}
 		if view.waitsLeftOut {
 			waits = part{}
@@ -145,10 +153,7 @@ func (r *Reporter) tick() {
 	}
 	own.WrittenAt = view.Now
 	view.Reports = append(view.Reports, own)
-	if script.Temporary(err) { // the outage may be the reason for a wait that has no known blocker
-		toLog = slices.DeleteFunc(toLog, func(w *Wait) bool { return w.Blocker == "" })
-	}
-	r.slow.log(r.cfg.Log, s.Now, view, own, toLog)
+	r.logWaits(s, view, own, toLog)
 	r.detect(s, view, own)
 
 	r.mu.Lock()
@@ -158,6 +163,24 @@ func (r *Reporter) tick() {
 	} else {
 		r.timer.Reset(Interval - time.Since(s.Now))
 	}
+}
+
+// exchangeAndLog is exchange, and then closes written. A Redis that hangs must not delay the records of the waits that it
+// causes, so those are logged meanwhile.
+func (r *Reporter) exchangeAndLog(req request, written chan struct{}) (view View, err error) {
+	exchange := func() {
+		defer close(written)
+		view, err = r.exchange(r.cfg.Tasks.Context(), req)
+	}
+	if !r.cfg.Tasks.Go(exchange) {
+		exchange()
+	}
+	for task.Sleep(Interval, written) {
+		s, _ := r.takeSnapshot()
+		own := &Report{Client: r.cfg.Client, part: s.encodeHolds(&part{})}
+		r.logWaits(s, View{Reports: []*Report{own}}, own, r.dueWaits(s))
+	}
+	return view, err
 }
 
 // beginWrite records that req may be stored, so that Close removes it. The caller closes the result after the write.
@@ -187,7 +210,7 @@ func summarize(r *part) (all []summary) {
 
 // isDue reports whether own must be written. A client that can be part of a deadlock writes at every tick, because
 // detection needs newer reports. One that omits something does so too, to learn what others wait for.
-func (r *Reporter) isDue(s *Snapshot, own *part, toLog []*Wait) bool {
+func (r *Reporter) isDue(s *Snapshot, own *part, toLog []slowWait) bool {
 	switch {
 	case s.Now.Before(r.writes.until):
 		return false
@@ -207,11 +230,11 @@ func (s *Snapshot) blocksWhileWaiting(own *part) bool {
 }
 
 // toFetch returns which parts of the other reports this tick needs, and the client whose parts matter most.
-func (r *Reporter) toFetch(now time.Time, own *part, toLog []*Wait) (_ fetch, first string) {
+func (r *Reporter) toFetch(now time.Time, own *part, toLog []slowWait) (_ fetch, first string) {
 	switch {
 	case now.Before(r.reads.until):
 	case len(toLog) > 0:
-		return fetchAll, ClientOf(string(toLog[0].Blocker))
+		return fetchAll, ClientOf(toLog[0].Blocker)
 	case own.Omitted > 0:
 		return fetchQueued, ""
 	case slices.ContainsFunc(own.Waits, func(w Wait) bool { return w.canDeadlock() }):

@@ -2,70 +2,101 @@ package report
 
 import (
 	"cmp"
-	"context"
 	"log/slog"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/slip"
 )
 
-const (
-	// slowLogInterval is how often the waits for one name are logged.
-	slowLogInterval = time.Minute
-	// maxSlowLogs is how many names are logged within that time.
-	maxSlowLogs = 10
-)
-
-// slowLog limits the log lines about slow waits.
-type slowLog struct{ loggedAt map[Text]time.Time }
-
-// due returns the waits of own that may be logged now, one for each name.
-func (l *slowLog) due(now time.Time, own *Report) (waits []*Wait) {
-	maps.DeleteFunc(l.loggedAt, func(_ Text, at time.Time) bool { return now.Sub(at) >= slowLogInterval })
-	for i := 0; i < len(own.Waits) && len(l.loggedAt)+len(waits) < maxSlowLogs; i++ {
-		w := &own.Waits[i]
-		_, logged := l.loggedAt[w.Key]
-		chosen := slices.ContainsFunc(waits, func(other *Wait) bool { return other.Key == w.Key })
-		if !logged && !chosen && w.Role != hold.Standing && w.Age >= Slow.Milliseconds() {
-			waits = append(waits, w)
-		}
-	}
-	return waits
+// slowWait is a wait that may be logged.
+type slowWait struct {
+	*waitGroup
+	cause error // nil unless Redis fails
 }
 
-// log logs the waits. If the blocker of one is unknown, it first gives that client an interval to report.
-func (l *slowLog) log(log *slog.Logger, now time.Time, view View, own *Report, waits []*Wait) {
+// recordKind is what records must share to count as repetitions, besides their line or name.
+func (w slowWait) recordKind() string {
+	if w.cause != nil {
+		return "slow wait for Redis"
+	}
+	return "slow wait for a holder"
+}
+
+// dueWaits returns the waits that may be logged now, including those that don't fit into a report.
+func (r *Reporter) dueWaits(s *Snapshot) []slowWait {
+	if r.cfg.Log.Handler() == slog.DiscardHandler {
+		return nil
+	}
+	var waits []slowWait
+	for _, g := range slices.Concat(s.waits, s.unpublished) {
+		if g.Role != hold.Standing && r.slowLimit.covers(s, g) {
+			waits = append(waits, slowWait{g, r.causeOf(g)})
+		}
+	}
+	return r.slowLimit.due(waits)
+}
+
+// causeOf returns the failure of Redis that blocks a wait, or nil. A call whose command waits for its turn has no error of
+// its own, so that of its server counts too.
+func (r *Reporter) causeOf(g *waitGroup) error {
+	var own error
+	if g.LastError != nil {
+		own = g.LastError()
+	}
+	return cmp.Or(own, r.cfg.Runner.Server(g.Key).Err())
+}
+
+// logWaits logs the waits. view includes own. If nothing explains a wait, its holder first gets an interval to report.
+func (r *Reporter) logWaits(s *Snapshot, view View, own *Report, waits []slowWait) {
 	for _, w := range waits {
-		blockers := view.Blockers(Waiter{own, w})
-		if len(blockers) == 0 && w.Age < (Slow+Interval).Milliseconds() {
+		record := s.waitRecord(w.waitGroup, false)
+		blockers := view.Blockers(Waiter{own, &record})
+		awaitsHolder := len(blockers) == 0 && w.cause == nil && s.Now.Sub(w.Since) < Slow+Interval
+		if awaitsHolder || !r.slowLimit.admit(w) {
 			continue
 		}
-		waiters := 0
-		for _, other := range own.Waits {
-			if other.Key == w.Key {
-				waiters += other.Count
-			}
-		}
 		attrs := []slog.Attr{
-			slog.String("name", string(cmp.Or(w.Name, w.Key))),
-			slog.Duration("waited", time.Duration(w.Age)*time.Millisecond),
-			slog.String("waits", w.Where),
-			slog.Int("waiters", waiters),
+			slog.String("name", string(Shorten(w.Name))),
+			slog.Duration("waited", time.Duration(record.Age)*time.Millisecond),
+			slog.String("waits", record.Where),
+			slog.Int("waiters", max(s.countWaiters(w.Key), 1)),
 		}
-		if len(blockers) > 0 {
-			h := blockers[0]
-			attrs = append(attrs, slog.String("blocker", h.Client), slog.String("taken", h.Where), slog.Duration("age", h.AgeAt(view.Now)))
-		} else if w.BehindWriter {
-			attrs = append(attrs, slog.String("blocker", "a waiting writer"))
-		} else {
-			attrs = append(attrs, slog.String("blocker", cmp.Or(ClientOf(string(w.Blocker)), "unknown")))
+		attrs = append(attrs, w.describeBlocker(blockers, view.Now)...)
+		if w.cause != nil {
+			attrs = append(attrs, slog.Any("cause", w.cause))
 		}
-		log.LogAttrs(context.Background(), slog.LevelWarn, "holdfast: slow wait", attrs...)
-		if l.loggedAt == nil {
-			l.loggedAt = make(map[Text]time.Time)
-		}
-		l.loggedAt[w.Key] = now
+		attrs = append(attrs, slog.String("hint", r.hintFor(w)))
+		r.cfg.Log.LogAttrs(slip.Admitted(), slog.LevelWarn, "holdfast: slow wait", attrs...)
 	}
+}
+
+func (s *Snapshot) countWaiters(key string) (n int) {
+	for _, g := range s.waits {
+		if g.Key == key {
+			n += g.count
+		}
+	}
+	return n
+}
+
+// describeBlocker returns the attributes that say who keeps w waiting. now is the server's time.
+func (w slowWait) describeBlocker(blockers []Holder, now int64) []slog.Attr {
+	switch {
+	case len(blockers) > 0:
+		h := blockers[0]
+		return []slog.Attr{slog.String("blocker", h.Client), slog.String("taken", h.Where), slog.Duration("age", h.AgeAt(now))}
+	case w.BehindWriter:
+		return []slog.Attr{slog.String("blocker", "a waiting writer")}
+	}
+	return []slog.Attr{slog.String("blocker", cmp.Or(ClientOf(string(Shorten(w.Blocker))), "unknown"))}
+}
+
+func (r *Reporter) hintFor(w slowWait) string {
+	const intended = "ignore this if the wait is intended"
+	if w.cause == nil && r.permits.has(w.Key) {
+		return "this process holds permits of this name, and a semaphore isn't reentrant: look for a nested call or a missing Release; " + intended
+	}
+	return intended
 }

@@ -48,6 +48,10 @@ type LocalWait struct {
 	BehindWriter bool
 	// Behind means that other clients are ahead in the lock's queue. It isn't stored.
 	Behind bool
+	// Unpublished means that it is only logged, and left out of the report.
+	Unpublished bool
+	// LastError returns the error of the call's latest command, or nil if that got a reply. It may be nil.
+	LastError func() error
 	// Fail makes the call return err, if it still waits. It is nil unless the call waits for a lock.
 	Fail func(err error)
 }
@@ -78,6 +82,9 @@ type Snapshot struct {
 	byOwner map[string][]*waitGroup // by the explicit owners in their scopes
 	inside  map[uint64]bool         // the holds that enclose a wait
 
+	unpublished []*waitGroup     // each has one call
+	explained   map[callKey]bool // see Explain
+
 	run       []rankedHold // of the name that is being added
 	holds     []rankedHold
 	longHolds int                  // including those that are no candidates
@@ -98,6 +105,12 @@ type groupKey struct {
 	scope     owner.ID
 }
 
+// callKey identifies the calls that wait for one name at one line.
+type callKey struct {
+	key  string
+	site hold.CallSite
+}
+
 // rankedHold is a hold with its priority for a place in the report.
 type rankedHold struct {
 	LocalHold
@@ -110,8 +123,15 @@ func (s *Snapshot) IsSlow(since time.Time) bool { return s.Now.Sub(since) >= Slo
 // NewWaitID returns an ID that no wait of the client has had.
 func (s *Snapshot) NewWaitID() uint64 { return s.reporter.lastWaitID.Add(1) }
 
+// Explain records that another warning has explained the wait for a key at a line.
+func (s *Snapshot) Explain(key string, site hold.CallSite) { s.explained[callKey{key, site}] = true }
+
 // AddWait adds a blocked call. It doesn't block.
 func (s *Snapshot) AddWait(w LocalWait) {
+	if w.Unpublished {
+		s.unpublished = append(s.unpublished, &waitGroup{LocalWait: w})
+		return
+	}
 	key := groupKey{key: w.Key, kind: w.Kind, site: w.Site}
 	if s.IsSlow(w.Since) { // a younger wait is only counted
 		key.scope = w.Scope.ID()
@@ -252,6 +272,7 @@ func (r *Reporter) takeSnapshot() (s *Snapshot, active bool) {
 		groups:    make(map[groupKey]*waitGroup),
 		byOwner:   make(map[string][]*waitGroup),
 		inside:    make(map[uint64]bool),
+		explained: make(map[callKey]bool),
 		lastShort: make(map[string]time.Time),
 	}
 	for _, key := range r.wantedByOthers {

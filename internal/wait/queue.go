@@ -93,6 +93,16 @@ func (l *Loop) forQueues(key string, f func(*queue)) {
 // WakeAll makes the queues of a key ask. It is for permits that became free without a notification.
 func (l *Loop) WakeAll(key string) { l.forQueues(key, (*queue).wakeLocked) }
 
+// LastError returns why the latest ask of a queue has failed, or nil.
+func (l *Loop) LastError(key, variant string) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if q := l.findQueueLocked(key, variant); q != nil {
+		return q.last.err
+	}
+	return nil
+}
+
 // ObserveHold tells the queues of a key how long a permit was held.
 func (l *Loop) ObserveHold(key string, d time.Duration) {
 	l.forQueues(key, func(q *queue) { q.holdTime.Observe(d) })

@@ -268,14 +268,16 @@ func TestClientWithoutLoggerNamesANewcomersMistakes(t *testing.T) {
 
 func TestClientWithoutLoggerIsQuietAboutCorrectCode(t *testing.T) {
 	for name, run := range map[string]func(s scene){
-		"a wait for another process": func(s scene) {
+		"a wait with WithoutReports": func(s scene) {
 			defer s.unlock(s.lock(s.Connect().Lock("a")))
-			s.hang(func(ctx context.Context) error { return s.Connect().Lock("a").Do(ctx, nothing) })
+			s.hang(func(ctx context.Context) error {
+				return s.Connect(holdfast.WithoutReports()).Lock("a").Do(ctx, nothing)
+			})
 		},
-		"an outage that no hold outlasts": func(s scene) {
+		"a short outage": func(s scene) {
 			c := s.Connect()
 			cutOff(s, process{c})
-			s.hang(func(ctx context.Context) error { return c.Lock("a").Do(ctx, nothing) })
+			require.ErrorIs(s, c.Lock("a").Do(s.timeout(9*time.Second), nothing), context.DeadlineExceeded)
 		},
 		"a quorum without one server": func(s scene) {
 			p := s.Process(bubble.RoundTrip)
@@ -322,7 +324,7 @@ func TestClientWithoutLoggerIsQuietAboutCorrectCode(t *testing.T) {
 		"a number that is set a moment later": func(s scene) {
 			c := s.Connect()
 			time.AfterFunc(time.Second/2, func() { must(c.Semaphore("a").TrySetPermits(s.Ctx, 1)) })
-			s.hang(func(ctx context.Context) error { return s.Connect().Semaphore("a").Acquire(ctx, 2) })
+			require.ErrorIs(s, s.Connect().Semaphore("a").Acquire(s.timeout(9*time.Second), 2), context.DeadlineExceeded)
 		},
 		"an owner's Unlock after its TryLock has failed": func(s scene) {
 			l, ctx := s.Connect().Lock("a"), holdfast.WithOwner(s.Ctx)

@@ -447,7 +447,7 @@ func TestOnlyAWaitThatLooksStuckWarnsOfAHoldOfThisProcess(t *testing.T) {
 		require.ErrorIs(s, recursion, holdfast.ErrNotAcquired)
 		require.Len(s, s.logged(warning), 1)
 		wrongContext := locked("other line", func(context.Context) error {
-			return c.Lock("other line").Do(s.Ctx, work(0), holdfast.Wait(2*time.Second))
+			return c.Lock("other line").Do(s.Ctx, work(0), holdfast.Wait(11*time.Second))
 		})
 		require.ErrorIs(s, wrongContext, holdfast.ErrNotAcquired)
 		require.Len(s, s.logged(warning), 2)
@@ -493,10 +493,10 @@ func TestReaderBehindAWriterThatWaitsForItsOwnHoldWarns(t *testing.T) {
 		books := s.client("app").RWLock("books").Read()
 		s.must(books.Lock(s.Ctx))
 		writer := bubble.Async(func() (*holdfast.Hold, error) {
-			return s.client("other").RWLock("books").Write().Lock(s.Ctx, holdfast.Wait(3*time.Second))
+			return s.client("other").RWLock("books").Write().Lock(s.Ctx, holdfast.Wait(12*time.Second))
 		})
 		time.Sleep(bubble.Moment)
-		_, err := books.Lock(s.Ctx, holdfast.Wait(2*time.Second))
+		_, err := books.Lock(s.Ctx, holdfast.Wait(11*time.Second))
 		require.ErrorIs(s, err, holdfast.ErrNotAcquired)
 		require.Len(s, s.logged("waiting for another hold of this process"), 1)
 		require.ErrorIs(s, (<-writer).Err, holdfast.ErrNotAcquired)

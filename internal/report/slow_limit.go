@@ -1,0 +1,80 @@
+package report
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/slip"
+)
+
+// Stuck is how long a call is blocked before a client without a logger says so.
+const Stuck = 10 * time.Second
+
+// slowLimit decides which slow waits are logged. A wait during a failure of Redis and a wait for a holder count separately,
+// so that neither hides the other.
+type slowLimit interface {
+	// covers reports whether a wait is old enough to be logged, and of a kind that is.
+	covers(s *Snapshot, g *waitGroup) bool
+	// due returns those of the waits that are no repetitions.
+	due(waits []slowWait) []slowWait
+	// admit records that w is logged, unless it has become a repetition.
+	admit(w slowWait) bool
+}
+
+// limitByLine is the slowLimit of a client without a logger.
+type limitByLine struct{ repeats *slip.Repeats }
+
+func (limitByLine) covers(s *Snapshot, g *waitGroup) bool {
+	const headStart = Interval / 4 // for the warning about a local hold, which is more specific
+	return s.Now.Sub(g.Since) >= Stuck+headStart && g.Kind != KindEnsure && !s.explained[callKey{g.Key, g.Site}]
+}
+
+func (l limitByLine) due(waits []slowWait) []slowWait {
+	type lineKey struct {
+		kind string
+		site hold.CallSite
+	}
+	seen := make(map[lineKey]bool)
+	return slices.DeleteFunc(waits, func(w slowWait) bool {
+		key := lineKey{w.recordKind(), w.Site}
+		isFirst := !seen[key]
+		seen[key] = true
+		return !isFirst || !l.repeats.IsDue(key.kind, w.Site.String())
+	})
+}
+
+func (l limitByLine) admit(w slowWait) bool {
+	_, isDue := l.repeats.Admit(w.recordKind(), w.Site.String(), slip.RepeatInterval)
+	return isDue
+}
+
+const (
+	// slowLogInterval is how often a logger gets the waits for one name.
+	slowLogInterval = time.Minute
+	// maxSlowLogs is how many such records it gets within that time.
+	maxSlowLogs = 10
+)
+
+// limitByName is the slowLimit of a client with a logger. It has the times of the recent records.
+type limitByName map[nameKey]time.Time
+
+type nameKey struct{ kind, key string }
+
+func (limitByName) covers(s *Snapshot, g *waitGroup) bool { return s.IsSlow(g.Since) }
+
+func (l limitByName) due(waits []slowWait) []slowWait {
+	maps.DeleteFunc(l, func(_ nameKey, at time.Time) bool { return time.Since(at) >= slowLogInterval })
+	trial := maps.Clone(l)
+	return slices.DeleteFunc(waits, func(w slowWait) bool { return !trial.admit(w) })
+}
+
+func (l limitByName) admit(w slowWait) bool {
+	key := nameKey{w.recordKind(), w.Key}
+	if _, isLogged := l[key]; isLogged || len(l) >= maxSlowLogs {
+		return false
+	}
+	l[key] = time.Now()
+	return true
+}
