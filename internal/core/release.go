@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
@@ -21,6 +22,16 @@ func (s *Services) ReleaseOrLog(ctx context.Context, h Releasable) {
 	if err := h.Unlock(ctx); err != nil && !errors.Is(err, errs.ErrNotHeld) && !errors.Is(err, errs.ErrClosed) {
 		s.Log.Warn("holdfast: a release is unconfirmed; the lock expires with its lease", "name", h.Name(), "cause", err)
 	}
+}
+
+// WarnRefusedRelease logs that Redis has refused a release. Its caller may have left, or may discard the error, as defer
+// and WithoutReleaseErrors do. taken is the line of the acquisition, or 0 if that is unknown.
+func (s *Services) WarnRefusedRelease(taken hold.CallSite, name string, cause error) {
+	attrs := []any{"name", name, "cause", cause}
+	if taken != 0 {
+		attrs = append(attrs, "taken", taken)
+	}
+	s.WarnAboutCode(taken, "holdfast: Redis refused a release", attrs...)
 }
 
 // omittedLogInterval is the shortest time between two log lines about omitted errors. In an outage every request has one.

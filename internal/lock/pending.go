@@ -97,6 +97,9 @@ func (e *entry) completeOpLocked(op *pendingOp, err error) {
 		g.cause = errs.ErrLost // it was lost before its release
 		e.recordEndLocked(g, errs.Lost)
 	}
+	if op.kind == opRelease && errors.Is(err, errs.ErrDenied) {
+		e.afterUnlockLocked(func() { e.svc.WarnRefusedRelease(op.grant.callSite, e.name, err) })
+	}
 	if op.kind == opRollback && op.waiter != nil {
 		e.finishWaiterLocked(op.waiter, nil, op.errAfterRollback)
 	}

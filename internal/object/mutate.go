@@ -3,6 +3,7 @@ package object
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -54,6 +55,7 @@ func (o *Object) mutate(ctx context.Context, op string, operation numbered.Opera
 		if operation.OnLateResult != nil {
 			operation.OnLateResult(reply)
 		}
+		o.warnIfRefused(operation.OnCancel, reply)
 		// WithoutReleaseErrors promises no line per request. A permit with a lease can't leak, and its failure is known: Do has
 		// logged it at a limited rate, and Release has returned it.
 		if operation.OnCancel == numbered.Deliver && (!o.HasLeases || !o.Svc.OmitsReleaseErrors) {
@@ -63,7 +65,21 @@ func (o *Object) mutate(ctx context.Context, op string, operation numbered.Opera
 	if reply.Canceled && (ctx.Err() != nil || o.Svc.Tasks.Context().Err() != nil) {
 		return reply, errs.Failed(op, o.name, canceledError(ctx, cmp.Or(reply.Err, o.Svc.Runner.Server(o.key).Err())), reply.MaybeRan)
 	}
+	o.warnIfRefused(operation.OnCancel, reply)
 	return reply, o.replyError(ctx, op, reply)
+}
+
+var errForeignKey = errors.New("the key holds another kind of value, as when a lock and a semaphore share a name")
+
+// warnIfRefused logs the reply to an operation that gives something back, if Redis has refused that operation.
+func (o *Object) warnIfRefused(onCancel numbered.OnCancel, reply numbered.Reply) {
+	switch {
+	case onCancel != numbered.Deliver:
+	case script.IsWrongType(reply.Err), reply.Word == numbered.OtherType, reply.Word == numbered.OtherValue:
+		o.Svc.WarnRefusedRelease(0, o.name, errForeignKey)
+	case errors.Is(reply.Err, errs.ErrDenied) && !script.Temporary(reply.Err):
+		o.Svc.WarnRefusedRelease(0, o.name, reply.Err)
+	}
 }
 
 // Send runs a script that writes but is safe to repeat, and retries until the command timeout. Errors are as for

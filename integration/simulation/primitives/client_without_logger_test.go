@@ -494,3 +494,32 @@ func TestCooldownIsShownOnceAndHidesNoLoss(t *testing.T) {
 		})
 	}
 }
+
+func TestReleaseThatRedisRefusesIsShown(t *testing.T) {
+	playWithDefaultLog(t, "a lock has the semaphore's name", 1, func(s scene) {
+		c := s.Connect(holdfast.WithoutReleaseErrors())
+		require.NoError(s, c.ExpirableSemaphore("a").WithLimit(1).Do(s.Ctx, func(context.Context) error {
+			return bubble.ErrOf(c.Lock("a").TryLock(s.Ctx, holdfast.Lease(time.Hour)))
+		}))
+		s.requireShown("Redis refused a release")
+		s.requireShown("another kind of value")
+	})
+	for name, do := range map[string]func(c *holdfast.Client, ctx context.Context, fn func(context.Context) error) error{
+		"a lock's is denied": func(c *holdfast.Client, ctx context.Context, fn func(context.Context) error) error {
+			return c.Lock("a").Do(ctx, fn)
+		},
+		"a permit's is denied": func(c *holdfast.Client, ctx context.Context, fn func(context.Context) error) error {
+			return onePermit(c).Do(ctx, fn)
+		},
+	} {
+		playWithDefaultLog(t, name, 1, func(s scene) {
+			proxy, c := s.ConnectVia(holdfast.WithoutReleaseErrors())
+			require.NoError(s, do(c, s.Ctx, func(context.Context) error {
+				proxy.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.Refusal("NOPERM no permissions")})
+				return nil
+			}))
+			time.Sleep(time.Minute)
+			s.requireShown("Redis refused a release")
+		})
+	}
+}
