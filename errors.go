@@ -104,7 +104,8 @@ var ErrNoOwner = errs.ErrNoOwner
 var ErrReentry = errs.ErrReentry
 
 // ErrUpgrade means that the holder of a read lock requested the write lock, which would deadlock. Release the read hold
-// first, or acquire the write lock from the start.
+// first, or acquire the write lock from the start. If the call comes from a goroutine that the reader doesn't wait for,
+// give that goroutine its own [WithOwner].
 var ErrUpgrade = errs.ErrUpgrade
 
 // ErrClosed means that the client, or its go-redis client, was closed. Stop in this order: finish the work, call

@@ -119,13 +119,14 @@ func Announce(s *core.Services, c report.Cycle, now int64) error {
 	if c[0].Waiter.Breakable {
 		victim = d.Steps[0].Label()
 	}
-	s.Log.ErrorContext(slip.AtLine(w.Where), "holdfast: deadlock", "name", w.Name, "cycle", d.String(), "victim", victim)
+	const hint = "if one of these calls runs in a goroutine that its holder doesn't wait for, give it its own owner with WithOwner"
+	s.Log.ErrorContext(slip.AtLine(w.Where), "holdfast: deadlock", "name", w.Name, "cycle", d.String(), "victim", victim, "hint", hint)
 	s.EmitLater(DeadlockFound{
 		Subject:  hold.Subject{Name: w.Name, Kind: w.Kind, Permits: 1, Context: context.Background()},
 		Deadlock: d,
 		Victim:   own == 0 && c[0].Waiter.Breakable,
 	})
-	return fmt.Errorf("%w: %v; release the locks that this call is inside, and take them in one order everywhere", errs.ErrDeadlock, d)
+	return fmt.Errorf("%w: %v; release the locks that this call is inside, and take them in one order everywhere; %s", errs.ErrDeadlock, d, hint)
 }
 
 // On a cluster, the reports may be on a failed node. That must not stall the inspection of other nodes.

@@ -130,7 +130,7 @@ func (e *entry) errNoHoldLocked(scope *owner.Scope) error {
 	case g == nil || g.isLive():
 		return e.errNotHeld(errs.NeverHeld)
 	case errors.Is(g.cause, errs.ErrReleased):
-		return e.errNotHeld(errs.GivenBack)
+		return g.releasedError()
 	case errors.Is(g.cause, errs.ErrHeldTooLong):
 		return errs.HoldEnded(e.name, g.cause)
 	}
@@ -142,7 +142,18 @@ func (g *grant) endedError(now time.Time) error {
 	if isExpiry(g.cause) && !g.lease.isRenewed() {
 		return &errs.NotHeldError{Name: g.entry.name, Reason: errs.Lost, Lease: g.lease.Duration(), Ago: max(now.Sub(g.lease.Deadline()), 0)}
 	}
+	if errors.Is(g.cause, errs.ErrReleased) {
+		return g.releasedError()
+	}
 	return errs.HoldEnded(g.entry.name, g.cause)
+}
+
+// releasedError is endedError for a grant that has been released.
+func (g *grant) releasedError() error {
+	if g.isDrained {
+		return errs.ReleasedByShutdown(g.entry.name)
+	}
+	return g.entry.errNotHeld(errs.GivenBack)
 }
 
 // BadTokenError returns the error for a token key that holds no usable fencing token.
@@ -164,7 +175,8 @@ func (l *Lock) explain(ctx context.Context, err error) error {
 	case errors.Is(err, errs.ErrReentry):
 		return fmt.Errorf("%w: %s, and this lock is not reentrant", errs.ErrReentry, errs.Quote(l.Name()))
 	case errors.Is(err, errs.ErrUpgrade):
-		return fmt.Errorf("%w: %s: the caller has a read hold and would deadlock: release it first, or take the write lock before the read lock", errs.ErrUpgrade, errs.Quote(l.Name()))
+		return fmt.Errorf("%w: %s: the caller has a read hold and would deadlock: release it first, or take the write lock before the read lock; "+
+			"if this is a goroutine that the reader doesn't wait for, give it its own owner with WithOwner", errs.ErrUpgrade, errs.Quote(l.Name()))
 	}
 	return err
 }

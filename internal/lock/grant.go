@@ -50,6 +50,7 @@ type grant struct {
 	isParent      bool         // another grant has re-entered it
 	releasing     bool         // an Unlock is canceling its context before a handoff; stays set
 	stopRequested bool         // Shutdown has asked its holder to release it
+	isDrained     bool         // Shutdown releases it instead of its holder
 	parent        *grant       // the nearest hold that it re-entered and that was live when last checked; may be nil
 	lostReentries []*grant     // those that lapsed while it was live, until they are unlocked; see lapsed_reentry.go
 	chain         counts       // live grants among it and its ancestors, as of chainEpoch

@@ -185,8 +185,8 @@ func (e *entry) release(ctx context.Context, g *grant) error {
 // same grant. canceled is whether ctx had ended before the call.
 func (e *entry) releaseAndUnlock(ctx context.Context, now time.Time, g *grant, canceled bool) error {
 	if g.releasing {
-		e.unlock()
-		return e.errNotHeld(errs.GivenBack)
+		defer e.unlock()
+		return g.releasedError()
 	}
 	if g.isLive() && g.cancel != nil && e.waiterCountLocked() > 0 {
 		// Cancel the context first: a handoff wakes the next holder before the mutex is released.

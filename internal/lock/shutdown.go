@@ -47,6 +47,7 @@ func (e *entry) grantsToDrain() (grants []*grant) {
 	}
 	for g := range e.grants.backward() {
 		if !g.kind.HolderReleases {
+			g.isDrained = g.isDrained || !g.releasing
 			grants = append(grants, g)
 			continue
 		}
