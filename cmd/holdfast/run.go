@@ -5,6 +5,7 @@ import (
 	_ "embed"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"os/exec"
 	"slices"
@@ -124,7 +125,12 @@ func (c *runCmd) open(p *program) (*holdfast.Client, error) {
 	if c.Watchdog != nil {
 		opts = append(opts, holdfast.WithLease(*c.Watchdog))
 	}
-	return p.open(opts...)
+	if p.verbose {
+		return p.open(opts...)
+	}
+	// A client without a logger reports a slow wait only after 10 s, so a brief failover prints nothing.
+	slog.SetDefault(p.logger())
+	return holdfast.Open(p.redisURL(), append(opts, holdfast.WithPrefix(p.prefix))...)
 }
 
 // acquire acquires the lock unless a signal arrives first. If both happen, it releases the lock again.
