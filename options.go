@@ -349,9 +349,9 @@ func cleanLabel(s string) string {
 // WithLogger sets the logger for lost holds, failed renewals, lost connections and requests that time out.
 // Set it in production. go-redis logs separately to stderr; see [RedisLogger].
 //
-// Without it, the client sends [slog.Default] the first record of each kind of error, and of each kind of warning about
-// your set-up or code. A warning about code appears once for each calling line. Slow waits, retries and load aren't
-// shown. WithLogger(slog.New(slog.DiscardHandler)) silences the client.
+// Without it, the client sends [slog.Default] its errors, its warnings about your set-up or code, and the calls that have
+// been blocked for 10 s. It omits repetitions, by the rules in docs/logs.md. WithLogger(slog.New(slog.DiscardHandler))
+// silences the client.
 //
 // The handler runs on a background goroutine, so it never delays a call, a renewal or the end of a hold. If it
 // falls 65,536 records behind, further records are dropped and a warning reports their number. [Client.Close] waits
