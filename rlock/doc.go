@@ -65,7 +65,13 @@
 //	FairLock                                      two
 //	MultiLock, QuorumLock                         two or three
 //
-// The right column also applies with [AtLeast], an explicit owner, holdfast.WithStringLocks or, except to a FencedLock,
-// holdfast.WithReplicas. It applies to a SpinLock or FencedLock with Lease, to a renewed Lock after one with Lease, and
-// to any hold whose lease is shorter than a lease or an Extend earlier in the slice.
+// The right column also applies:
+//
+//   - with [AtLeast] or an explicit owner
+//   - with holdfast.WithReplicas, except to a FencedLock
+//   - to a Lock with holdfast.WithStringLocks
+//   - to a SpinLock or FencedLock with Lease
+//   - to a renewed Lock that follows a hold with Lease
+//   - to a hold whose lease is shorter than an earlier lease or Extend of the slice
+//   - usually, to the last waiting writer of a client
 package rlock

@@ -17,10 +17,10 @@
 // for it go before the next writer, which waits at most one second for them to acquire the lock. A waiter that dies
 // delays others by at most 5 s if it is a writer, or 1 s if it is a reader.
 //
-// A write phase is one write hold, unless its client has a backlog. Then the phase lasts for a time slice (see package
-// rlock), in which the client passes the lock to its writers that have already waited longer than a slice. Readers wait
-// for that slice and its last hold, so their short waits fail more often. Those writers have the same Hold.Owner. A
-// downgrade ends the phase. Clients with writers take turns as for a plain lock.
+// A write phase is one write hold, unless its client has a backlog. Then the phase lasts for up to a time slice (see
+// package rlock), in which the client passes the lock to its writers that have already waited longer than a slice.
+// Those writers have the same Hold.Owner. Readers wait for that slice and its last hold, so their short waits fail more
+// often. A downgrade ends the phase. Clients with writers take turns as for a plain lock.
 //
 // Redisson doesn't follow these rules. Its readers acquire the lock while a holdfast writer waits, and waiters notice
 // its downgrade only by polling. The watchdog of a Redisson 3.x reader also keeps the holds of a dead reader alive.

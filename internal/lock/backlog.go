@@ -10,22 +10,24 @@ import (
 // A release and an acquire take two round trips, and for a writer also a read phase, so a backlog could grow without end.
 // Within its time slice, a client therefore passes a write lock, or a plain lock with a fixed lease, with one command.
 //
-// That command, the handoff, runs the script of an update, because an acquire would silently retake a lost key. The lock
+// That command, cmdHandoff, runs the script of an update, because an acquire would silently retake a lost key. The lock
 // doesn't pass in memory, because a fixed lease must count from a command, and nobody may enter after a loss. No grant
 // exists until the reply arrives, so an outage never looks like a busy lock.
 
-// canHandOffByUpdateLocked reports whether a handoff may pass the claim to w.
+// canHandOffByUpdateLocked reports whether cmdHandoff may pass the claim to w.
 func (e *entry) canHandOffByUpdateLocked(now time.Time, w *waiter) bool {
 	switch {
 	case w.req.handoffMethod() != handoffByUpdate || task.IsClosed(w.req.callerDone):
 		return false
 	case !e.claim.passable || !e.claim.kind.isPlainOrWrite() || e.svc.Runner.WaitsForReplicas:
 		return false
+	case e.claim.slice == 0: // see onGrantedLocked
+		return false
 	case w.line.ticket != nil && w.line.blocking <= 1: // the last writer needs an acquire, which removes the ticket
 		return false
 	}
 	// Without a backlog, writers must not overtake a reader that arrived before them.
-	return e.claim.slice > 0 && now.Sub(w.req.start) > e.claim.slice
+	return now.Sub(w.req.start) > e.claim.slice
 }
 
 // newHandoffLocked makes a command that confirms the pending releases, and stores the hold of w. It isn't an attempt, so
@@ -36,6 +38,7 @@ func (e *entry) newHandoffLocked(now time.Time, w *waiter) *command {
 	args.add(Write, 1, req.lease)
 	args.Seq = e.table.seq.Add(1)
 	e.claim.handoffSent(req.lease)
+	e.active.contention.onGranted() // an attempt for a ticket was refused by the hold that has just ended
 	return &command{kind: cmdHandoff, build: req.kind.Update, args: args, ops: e.pending, waiter: w, line: w.line}
 }
 
@@ -43,12 +46,11 @@ func (e *entry) newHandoffLocked(now time.Time, w *waiter) *command {
 // release, which completes the pending operations.
 func (e *entry) onHandoffReplyLocked(now time.Time, c *command, reply script.Reply, res result) {
 	switch {
-	case reply.Err != nil && !script.IsWrongType(reply.Err):
-	case res.code == codeOK:
-		e.onHandoffConfirmedLocked(now, c, reply.SentAt, res)
-	default:
+	case script.IsWrongType(reply.Err), reply.Err == nil && res.code == codeNotHeld:
 		e.completeReleasesLocked(now, c.ops, false)
 		e.onKeyMissingLocked(now)
+	case reply.Err == nil:
+		e.onHandoffConfirmedLocked(now, c, reply.SentAt, res)
 	}
 }
 
@@ -66,7 +68,6 @@ func (e *entry) onHandoffConfirmedLocked(now time.Time, c *command, sentAt time.
 	}
 	e.claim.handedOff(w.req.kind)
 	e.claim.setSynced(c.args.counts())
-	e.active.contention.onGranted()
 	e.completeReleasesLocked(now, c.ops, true)
 	for l := range e.active.waiters.allLines() { // the hold may end before the sender decides again
 		e.failTriesLocked(now, l)

@@ -74,6 +74,16 @@ func TestFixedLeasePassesWithOneCommand(t *testing.T) {
 			},
 		},
 		{
+			name:  "nobody enters after Close",
+			given: passing + "; close",
+			steps: []step{{"reply ok", "release #1", "claim=uncertain pending=[release]", ""}},
+		},
+		{
+			name:  "nobody enters within a minimum hold time",
+			given: backlogOf("lease=10s minhold=1s", "lease=10s"),
+			steps: []step{{"unlock a", "release #1 reserve=1s", releasingOne, ""}},
+		},
+		{
 			name:  "nobody enters after the lease",
 			given: passing + "; sleep 10s",
 			steps: []step{{"reply ok", "release #1", releasingOne, ""}},
@@ -83,13 +93,10 @@ func TestFixedLeasePassesWithOneCommand(t *testing.T) {
 
 func TestFailedHandoffIsFollowedByTheRelease(t *testing.T) {
 	passing := backlogOf("lease=10s", "lease=10s") + "; unlock a"
+	released := step{"reply ok", "acquire #3 w1 10s", "claim=none" + oneWaits, "unlock a: ok"}
 	var scenarios []scenario
 	for _, reply := range []string{"timeout", "not-sent", "rejected", "deadline-passed", "superseded"} {
-		scenarios = append(scenarios, scenario{
-			name:  reply,
-			given: passing + "; reply " + reply + "; sleep 1s",
-			steps: []step{{"reply ok", "acquire #3 w1 10s", "claim=none" + oneWaits, "unlock a: ok"}},
-		})
+		scenarios = append(scenarios, scenario{reply, passing, []step{{"reply " + reply, "release #1", releasingOne, ""}, released}})
 	}
 	runScenarios(t, scenarios)
 }

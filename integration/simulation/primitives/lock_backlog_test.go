@@ -212,16 +212,59 @@ func TestOtherLocksAreReleasedBeforeABacklog(t *testing.T) {
 		option holdfast.Option
 	}
 	playEach(t, 1, map[string]setup{
-		"fair":            {lock: lockers["fair"]},
-		"fenced":          {lock: lockers["fenced"]},
-		"spin":            {lock: lockers["spin"]},
-		"quorum":          {lock: func(c *holdfast.Client) holdfast.Locker { return rlock.Quorum(plainSide(c)) }},
-		"WithStringLocks": {plainSide, holdfast.WithStringLocks()},
-		"WithReplicas":    {writeSide, holdfast.WithReplicas(1, time.Second)},
+		"fair":                {lock: lockers["fair"]},
+		"fenced":              {lock: lockers["fenced"]},
+		"spin":                {lock: lockers["spin"]},
+		"quorum":              {lock: func(c *holdfast.Client) holdfast.Locker { return rlock.Quorum(plainSide(c)) }},
+		"WithStringLocks":     {plainSide, holdfast.WithStringLocks()},
+		"WithReplicas, plain": {plainSide, holdfast.WithReplicas(1, time.Second)},
+		"WithReplicas, write": {writeSide, holdfast.WithReplicas(1, time.Second)},
 	}, func(s scene, c setup) {
 		s.Servers[0].AddReplica(time.Millisecond)
 		h, waiters := backlogKind{c.lock, 10 * time.Second}.backlog(s, s.Ctx, s.Connect(c.option), 3)
 		s.unlock(h)
 		require.NotEqual(s, h.Owner(), waiters[0].granted().Owner())
+	})
+}
+
+func TestReadersMakeAnAttemptWhenAHandoffFindsALoss(t *testing.T) {
+	play(t, func(s scene) {
+		c := s.Connect()
+		h, _ := passedByUpdate["write"].backlog(s, s.Ctx, c, 2)
+		start(s, s.Ctx, c.RWLock(lockName).Read())
+		time.Sleep(12 * bubble.RoundTrip)
+		require.NoError(s, s.Admin.FlushAll(s.Ctx).Err())
+		require.ErrorIs(s, h.Unlock(s.Ctx), holdfast.ErrLost)
+		time.Sleep(3 * bubble.RoundTrip)
+		hasTicket := bubble.Val(s, s.Admin.Exists(s.Ctx, "{"+lockName+"}:holdfast:readers")) == 1
+		require.True(s, hasTicket || s.holders(lockName)["mode"] == "read")
+	})
+}
+
+func TestPassedWriteHoldIsRenewedAndCanBeDetached(t *testing.T) {
+	play(t, func(s scene) {
+		h, waiters := passedByUpdate["write"].backlog(s, s.Ctx, s.Connect(), 2)
+		s.unlock(h)
+		passed := waiters[0].granted()
+		require.Equal(s, h.Owner(), passed.Owner())
+		time.Sleep(2 * lease)
+		resumed := s.must(s.Connect().Resume(s.Ctx, must(passed.Detach())))
+		time.Sleep(settle)
+		waiters[1].requireBlocked()
+		s.unlock(resumed)
+		holdInTurn(s, waiters[1:], 0)
+	})
+}
+
+func TestDeadlockOfAPassedHoldIsFound(t *testing.T) {
+	playEach(t, 1, passedByUpdate, func(s scene, k backlogKind) {
+		c, other := s.client("app"), s.client("other")
+		h, waiters := k.backlog(s, s.Ctx, c, 2)
+		s.unlock(h)
+		outer := s.lock(other.Lock("outer"))
+		start(s, waiters[0].granted().Context(), c.Lock("outer"))
+		start(s, outer.Context(), k.lock(other))
+		time.Sleep(6 * time.Second)
+		require.Len(s, s.found(), 2)
 	})
 }
