@@ -2,6 +2,9 @@ package holdfast_test
 
 import (
 	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -373,4 +376,25 @@ func testRefusedSubscription(t *testing.T, given ...string) {
 	require.NotNil(t, rules, check.Advice)
 	require.NoError(t, admin.ACLSetUser(t.Context(), "watcher", strings.Fields(rules[1])...).Err())
 	require.Equal(t, holdfast.CheckOK, diagnose(t, client)["rights"].Status, "the sentinel that is down is no failure")
+}
+
+func TestPingSaysToOmitWithReplicasWithoutWAIT(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t, "--rename-command", "WAIT", "")
+	c := clienttest.New(t, s.Client(t), holdfast.WithReplicas(1, time.Second))
+	requireFails(t, c, "replicas", holdfast.ErrDenied, "omit WithReplicas")
+}
+
+func TestPingNamesMaxclients(t *testing.T) {
+	t.Parallel()
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	require.NoError(t, err)
+	file := redistest.CertificateFile(t, key)
+	for form, args := range map[string][]string{"redis://%s": nil, "rediss://%s?tls_ca_file=" + file: redistest.TLSArgs(file)} {
+		s := redistest.Start(t, args...)
+		admin := s.Client(t)
+		require.NoError(t, admin.ConfigSet(t.Context(), "maxclients", "1").Err())
+		c := clienttest.Open(t, fmt.Sprintf(form, admin.Options().Addr), holdfast.WithCommandTimeout(time.Second))
+		require.ErrorContains(t, c.Ping(t.Context()), "maxclients")
+	}
 }

@@ -1,6 +1,7 @@
 package checkup
 
 import (
+	"crypto/tls"
 	"errors"
 	"slices"
 	"strings"
@@ -56,10 +57,13 @@ func blame(err error) Check {
 		if strings.Contains(err.Error(), " READONLY ") { // a slow replica's reply to an earlier attempt
 			return fail(Topology, usePrimary)
 		}
+		if record, ok := errors.AsType[tls.RecordHeaderError](err); ok && string(record.RecordHeader[:]) == "-ERR " {
+			return fail(Connection, "check that the server isn't at maxclients, and that this is its TLS port")
+		}
 		if containsAny(err.Error(), "TLS", "tls: ", "x509: ") && errors.Is(err, errs.ErrDenied) {
 			return fail(TLS, "check the scheme (redis:// or rediss://), the port and the certificates; name a private authority with ?tls_ca_file=")
 		}
-		return fail(Connection, "check the address, that the server is running and doesn't hang, and whether it expects TLS")
+		return fail(Connection, "check the address, that the server is running, doesn't hang and isn't at maxclients, and whether it expects TLS")
 	}
 	text := reply.Error()
 	for _, r := range refusals {
@@ -71,6 +75,8 @@ func blame(err error) Check {
 	switch {
 	case containsAny(text, "NOPERM", "The user executing the script can't", "ACL failure in script"):
 		return fail(Rights, "grant the command that the error names (docs/acl.md lists those for Lock, clusters, replicas and databases); if a key was denied, use the user's key prefix (--prefix, WithPrefix)")
+	case containsAny(strings.ToLower(text), "unknown command 'wait'", "unknown command `wait`"):
+		return fail(Replicas, "omit WithReplicas, which needs the command WAIT, or enable that command on the server or proxy")
 	case containsAny(text, "unknown command", "Unknown Redis command"):
 		return fail(Rights, "enable the command on the server or proxy; use a redis+sentinel:// URL for the ports of sentinels, and only for those")
 	}

@@ -34,8 +34,8 @@ const (
 	probeTimeout = time.Second
 )
 
-var errNoFirstReply = errors.New("the server closed the connection before its first reply; if it requires TLS, write rediss://; " +
-	"a proxy that closes it at HELLO, such as twemproxy, isn't supported (see docs/setup.md)")
+var errNoFirstReply = errors.New("the server closed the connection before its first reply; it may be at maxclients; " +
+	"if it requires TLS, write rediss://; a proxy that closes it at HELLO, such as twemproxy, isn't supported (see docs/setup.md)")
 
 // schemeError matches transport.ErrWrongScheme without wrapping it, because go-redis unwraps the error of a first read.
 type schemeError string
@@ -81,8 +81,8 @@ func (s *schemeCheck) handshake(ctx context.Context, conn *tls.Conn, addr string
 			s.plainAt.Store(addr, time.Now())
 		}
 		return errHasNoTLS(addr)
-	case isRecordError(err), errors.Is(err, io.EOF): // a proxy may reject the handshake before the probe starts
-		return fmt.Errorf("%w (if the server doesn't use TLS, write redis://)", err)
+	case isRecordError(err), isClosedByServer(err): // a proxy may reject the handshake before the probe starts
+		return fmt.Errorf("%w (the server may be at maxclients; if it doesn't use TLS, write redis://)", err)
 	}
 	return err
 }
@@ -90,6 +90,13 @@ func (s *schemeCheck) handshake(ctx context.Context, conn *tls.Conn, addr string
 func isRecordError(err error) bool {
 	_, ok := errors.AsType[tls.RecordHeaderError](err)
 	return ok
+}
+
+// isClosedByServer reports whether a read or a write has failed because the server closed or reset the connection.
+func isClosedByServer(err error) bool {
+	op, _ := errors.AsType[*net.OpError](err)
+	isReset := op != nil && (op.Op == "read" || op.Op == "write") && !op.Timeout() && !errors.Is(err, net.ErrClosed)
+	return isReset || errors.Is(err, io.EOF)
 }
 
 // probeDelay returns how long a handshake with addr may take before the server is probed.
@@ -147,15 +154,13 @@ func (c *unprovenConn) Read(p []byte) (int, error) {
 	if c.replied.Load() {
 		return n, err
 	}
-	op, _ := errors.AsType[*net.OpError](err)
-	closedByServer := errors.Is(err, io.EOF) || (op != nil && !op.Timeout() && !errors.Is(err, net.ErrClosed))
 	switch {
 	case n > 0 && p[0] == alertRecord:
 		return 0, errNeedsTLS(c.addr)
 	case n > 0:
 		c.replied.Store(true)
 		c.check.worked.Store(c.addr, true)
-	case !closedByServer, c.check.hasWorked(c.addr):
+	case !isClosedByServer(err), c.check.hasWorked(c.addr):
 	case repliesWithTLS(c.addr):
 		return 0, errNeedsTLS(c.addr)
 	default:
