@@ -113,7 +113,8 @@
 //	claim.go       what Redis holds for this client, and every transition of it
 //	plan.go        the next command and its arguments
 //	attempt.go     which line makes the next acquire, and when
-//	reply.go       parsing and dispatching replies
+//	parse.go       one parser for each kind of reply
+//	reply.go       dispatching replies
 //	request.go     what a caller asked for
 //	waiter.go      enqueueing, timing out and canceling waiters
 //	admit.go       what needs no reply: limits, re-entries, tries that must fail

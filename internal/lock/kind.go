@@ -62,7 +62,7 @@ type Kind struct {
 	HolderReleases bool
 	// SharesWithStrings means that another library may hold the name as a string, so the scripts may reply codeString.
 	//
-	//   - parseList turns that code into "busy" for an acquire, and into "not held" for any other command. So the state
+	//   - parseReply turns that code into "busy" for an acquire, and into "not held" for any other command. So the state
 	//     machines need no extra state.
 	//   - The other library publishes nothing when it releases the lock, so waiting clients poll (stringPoll).
 	//   - The other library's waiters poll too, and acquire the lock only if they find it free. So the time slice is zero,

@@ -1,21 +1,6 @@
 package lock
 
-import (
-	"testing"
-	"time"
-
-	"github.com/stretchr/testify/require"
-
-	"github.com/holdfast-go/holdfast/internal/script"
-)
-
-// The reply is only the server time. The key expires at the command's deadline at the latest, and so must the hold.
-func TestLeaseOfADelayedAcquireEndsAtItsDeadline(t *testing.T) {
-	acquire := &command{kind: cmdAcquire, args: Args{Lease: 30 * time.Second, Deadline: 100_000}}
-	for now, ttl := range map[int64]time.Duration{60_000: 30 * time.Second, 70_000: 30 * time.Second, 99_000: time.Second} {
-		require.Equal(t, result{code: codeOK, serverTime: serverMillis(now), ttl: ttl}, acquire.parseReply(script.Reply{Val: now}))
-	}
-}
+import "testing"
 
 func TestCommandThatChangedNothingIsDecidedAgain(t *testing.T) {
 	runScenarios(t, []scenario{
