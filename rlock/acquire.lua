@@ -26,27 +26,27 @@ local time = redis.call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 if deadline - now < tonumber(lease) then
   if deadline - now <= 0 then
-    return { 3, now }
+    return { 3, now } -- deadline passed
   end
   lease = string.format('%.0f', deadline - now)
 end
 local holders = redis.call('HLEN', lock)
 local queue = open_queue(5, holders == 1, now)
 if holders > 1 then
-  return { 5, now }
+  return { 5, now } -- another kind of hash
 elseif holders == 1 then
   local current, ttl = redis.call('HKEYS', lock)[1], redis.call('PTTL', lock)
   local client, own_seq = string.match(holder, '^([^:]*):.*:(%d+)$')
   local current_client, seq = string.match(current, '^([^:]*):.*:(%d+)$')
   if current_client ~= client then
-    local status = queue and queue:settle(0, nil, 0, 1)
+    local status = queue and queue:settle(0, nil, 0, 1) -- nothing is free or taken; this client waits
     local probe = redis.pcall('HDEL', lock, 'holdfast:none') -- see require_primary in lib_holder.lua
     if type(probe) == 'table' and (string.find(probe.err, 'READONLY') or string.find(probe.err, 'cluster is down')) then
       redis.call('HDEL', lock, 'holdfast:none')
     end
-    return { 2, now, ttl, current, status }
+    return { 2, now, ttl, current, status } -- busy
   elseif tonumber(seq) > tonumber(own_seq) then
-    return { 4, now }
+    return { 4, now } -- superseded
   elseif seq == own_seq then
     lease = string.format('%.0f', math.max(tonumber(lease), ttl))
   end
@@ -56,11 +56,11 @@ elseif holders == 1 then
     redis.call('HDEL', lock, current)
   end
 elseif queue and queue:share(1) == 0 then
-  return { 2, now, 0, '', (queue:settle(1, nil, 0, 1)) }
+  return { 2, now, 0, '', (queue:settle(1, nil, 0, 1)) } -- busy: free, but offered to another client; this one waits
 end
 redis.call('HSET', lock, holder, count)
 redis.call('PEXPIRE', lock, lease)
 if queue then
-  queue:settle(0, nil, 1)
+  queue:settle(0, nil, 1) -- this client has taken the lock, and leaves the queue
 end
-return now
+return now -- acquired

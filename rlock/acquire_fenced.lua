@@ -26,41 +26,41 @@ if last and by_clock then
   last = math.max(last, time[1] * 1000000 + time[2] - 1)
 end
 if not last or last >= 4503599627370495 then -- 2^52 - 1: the next token must be exact too
-  return { 6, now }
+  return { 6, now } -- no usable token
 end
 if ARGV[6] == '1' and redis.call('HLEN', lock) < 2 and redis.call('HEXISTS', lock, holder) == 0 then
   require_primary(lock)
-  return { 0, now }
+  return { 0, now } -- not held
 end
 local ttl = math.min(tonumber(ARGV[2]) - now, tonumber(ARGV[3]))
 if ttl <= 0 then
-  return { 3, now }
+  return { 3, now } -- deadline passed
 end
 local holders = redis.call('HLEN', lock)
 local queue = open_queue(7, holders == 1, now)
 if holders > 1 then
-  return { 5, now }
+  return { 5, now } -- another kind of hash
 elseif holders == 1 then
   local current, current_ttl = redis.call('HKEYS', lock)[1], redis.call('PTTL', lock)
   local seq, own_seq = seq_of(current, client_of(holder)), seq_of(holder, client_of(holder))
   if not seq then
-    local status = queue and queue:settle(0, nil, 0, 1)
+    local status = queue and queue:settle(0, nil, 0, 1) -- nothing is free or taken; this client waits
     require_primary(lock)
-    return { 2, now, current_ttl, current, status }
+    return { 2, now, current_ttl, current, status } -- busy
   elseif seq > own_seq then
-    return { 4, now }
+    return { 4, now } -- superseded
   elseif seq == own_seq then
     ttl = math.max(ttl, current_ttl)
   end
   replace_holder(lock, current, holder, count, ttl)
 elseif queue and queue:share(1) == 0 then
-  return { 2, now, 0, '', (queue:settle(1, nil, 0, 1)) }
+  return { 2, now, 0, '', (queue:settle(1, nil, 0, 1)) } -- busy: free, but offered to another client; this one waits
 else
   redis.call('HSET', lock, holder, count)
   redis.call('PEXPIRE', lock, string.format('%.0f', ttl))
 end
 if queue then
-  queue:settle(0, nil, 1)
+  queue:settle(0, nil, 1) -- this client has taken the lock, and leaves the queue
 end
 if not by_clock then
   -- INCR would keep an expiry, which this client doesn't extend. Only a token from the clock has one. pcall: an
@@ -68,7 +68,7 @@ if not by_clock then
   if last > 1e15 and redis.call('PTTL', KEYS[2]) >= 0 then
     redis.pcall('SET', KEYS[2], string.format('%.0f', last))
   end
-  return { 1, now, ttl, redis.call('INCR', KEYS[2]) }
+  return { 1, now, ttl, redis.call('INCR', KEYS[2]) } -- acquired
 end
 local token = string.format('%.0f', last + 1) -- Lua's own conversion keeps only 14 digits
 if keep then
@@ -76,4 +76,4 @@ if keep then
 else
   redis.call('SET', KEYS[2], token)
 end
-return { 1, now, ttl, last + 1 }
+return { 1, now, ttl, last + 1 } -- acquired

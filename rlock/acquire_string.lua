@@ -12,5 +12,5 @@ if string_ttl >= 0 then
   local time = redis.call('TIME')
   local now = time[1] * 1000 + math.floor(time[2] / 1000)
   local queue = open_queue(5, true, now)
-  return { 7, now, string_ttl, '', queue and (queue:settle(0, nil, 0, 1)) }
+  return { 7, now, string_ttl, '', queue and (queue:settle(0, nil, 0, 1)) } -- held by another library; this client waits
 end

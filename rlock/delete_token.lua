@@ -16,13 +16,13 @@ local lock, token = KEYS[1], KEYS[2]
 
 local now = clock()
 if tonumber(ARGV[1]) <= now then
-  return { 3, now }
+  return { 3, now } -- deadline passed
 end
 local ttl = redis.call('PTTL', lock)
 if ttl ~= -2 then
-  return { 2, now, ttl }
+  return { 2, now, ttl } -- busy
 end
 if not last_token(token) then
-  return { 6, now }
+  return { 6, now } -- no usable token
 end
-return { redis.call('DEL', token), now }
+return { redis.call('DEL', token), now } -- deleted, or else there was no token

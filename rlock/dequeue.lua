@@ -24,11 +24,11 @@ for _, t in ipairs(tickets) do
 end
 local old_head = redis.call('LINDEX', queue, 0)
 if not remove_tickets(tickets) and not granted then
-  return { 0, now }
+  return { 0, now } -- no such ticket
 end
 if granted then
   redis.call('DEL', lock)
 elseif stored or redis.call('LINDEX', queue, 0) == old_head then
-  return { 1, now, 0 }
+  return { 1, now, 0 } -- removed
 end
-return { 1, now, notify_next(channel, next_waiter()) }
+return { 1, now, notify_next(channel, next_waiter()) } -- removed

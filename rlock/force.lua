@@ -15,9 +15,9 @@ local lock, holder, channel = KEYS[1], ARGV[1], ARGV[2]
 
 local now = clock()
 if tonumber(ARGV[3]) <= now then
-  return { 3, now }
+  return { 3, now } -- deadline passed
 end
 if redis.call('HLEN', lock) ~= 1 or redis.call('HDEL', lock, holder) == 0 then
-  return { 0, now }
+  return { 0, now } -- not held
 end
-return { 1, now, publish(channel) }
+return { 1, now, publish(channel) } -- released

@@ -14,11 +14,11 @@
 local lock, holder, channel = KEYS[1], ARGV[1], ARGV[2]
 
 if tonumber(ARGV[3]) <= now then
-  return { 3, now }
+  return { 3, now } -- deadline passed
 end
 if redis.call('HLEN', lock) ~= 1 or redis.call('HEXISTS', lock, holder) == 0 then
-  return { 0, now }
+  return { 0, now } -- not held
 end
 local next = next_waiter()
 redis.call('DEL', lock)
-return { 1, now, notify_next(channel, next) }
+return { 1, now, notify_next(channel, next) } -- released

@@ -8,6 +8,6 @@
 -- Writes   nothing      Publishes  nothing
 -- Repeat   safe: it only reads
 if redis.call('HLEN', KEYS[1]) > 1 then
-  return { 5, clock() }
+  return { 5, clock() } -- another kind of hash
 end
-return { 1, clock(), redis.call('HKEYS', KEYS[1])[1] }
+return { 1, clock(), redis.call('HKEYS', KEYS[1])[1] } -- the holders

@@ -16,18 +16,18 @@ local token, minimum, keep = KEYS[2], ARGV[2], tonumber(ARGV[3])
 
 local now = clock()
 if tonumber(ARGV[1]) <= now then
-  return { 3, now }
+  return { 3, now } -- deadline passed
 end
 local last = last_token(token)
 if not last then
-  return { 6, now }
+  return { 6, now } -- no usable token
 end
 if last >= tonumber(minimum) then
-  return { 1, now }
+  return { 1, now } -- at least the minimum
 end
 if keep > 0 and redis.call('PTTL', token) ~= -1 then
   redis.call('SET', token, minimum, 'PX', token_ttl(tonumber(minimum), redis.call('PTTL', KEYS[1]), keep))
 else
   redis.call('SET', token, minimum)
 end
-return { 1, now }
+return { 1, now } -- at least the minimum

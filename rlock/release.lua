@@ -29,7 +29,7 @@ if ttl > 0 or redis.call('HDEL', lock, holder) == 0 then
     if type(probe) == 'table' and (string.find(probe.err, 'READONLY') or string.find(probe.err, 'cluster is down')) then
       redis.call('HDEL', lock, 'holdfast:none')
     end
-    return { 0, 0 }
+    return { 0, 0 } -- not held
   end
   if ttl > 0 then -- the order matters; see replace_holder in lib_holder.lua
     redis.call('PEXPIRE', lock, string.format('%.0f', ttl))
@@ -38,14 +38,14 @@ if ttl > 0 or redis.call('HDEL', lock, holder) == 0 then
   redis.call('HDEL', lock, current)
 end
 if channel == '' then
-  return 0
+  return 0 -- released
 end
 -- pcall: a user without ACL permissions for the channel must still be able to unlock.
 local subscribers = redis.pcall('PUBLISH', channel, '0')
 subscribers = type(subscribers) == 'number' and subscribers or -1
 local queue = open_queue(4, subscribers > 0)
 if not queue then
-  return subscribers
+  return subscribers -- released
 end
 queue:released(subscribers)
-return { 1, 0, subscribers, '', (queue:settle(ttl > 0 and 0 or 1)) }
+return { 1, 0, subscribers, '', (queue:settle(ttl > 0 and 0 or 1)) } -- released; offered unless it stays reserved

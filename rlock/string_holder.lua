@@ -9,5 +9,5 @@
 -- Repeat   safe: it only reads
 if redis.call('TYPE', KEYS[1]).ok == 'string' and redis.call('PTTL', KEYS[1]) >= 0 then
   local time = redis.call('TIME')
-  return { 7, time[1] * 1000 + math.floor(time[2] / 1000) }
+  return { 7, time[1] * 1000 + math.floor(time[2] / 1000) } -- held by another library
 end

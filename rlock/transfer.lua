@@ -21,21 +21,21 @@ local lock, from, to, lease, first_seq = KEYS[1], ARGV[1], ARGV[2], tonumber(ARG
 local now = clock()
 local ttl = math.min(tonumber(ARGV[3]) - now, lease)
 if ttl <= 0 then
-  return { 3, now }
+  return { 3, now } -- deadline passed
 end
 local current = redis.call('HLEN', lock) == 1 and redis.call('HKEYS', lock)[1]
 if not current then
   require_primary(lock)
-  return { 0, now }
+  return { 0, now } -- not held
 end
 if current ~= from and current ~= to then
   local own_id = string.find(from, ':detached:0$') and to or from -- the other one is the handle's ID
   local seq = seq_of(current, client_of(own_id))
   if first_seq == 0 or not seq or seq < first_seq then
     require_primary(lock)
-    return { 0, now }
+    return { 0, now } -- not held
   elseif seq > seq_of(own_id, client_of(own_id)) then
-    return { 4, now }
+    return { 4, now } -- superseded
   end
 end
 ttl = math.max(ttl, redis.call('PTTL', lock))
@@ -43,7 +43,7 @@ if current == to then
   redis.call('HDEL', lock, 'holdfast:none') -- first, so that HSET succeeds at maxmemory
   redis.call('HSET', lock, 'holdfast:none', 0) -- a write, so that WAIT covers the earlier one
   redis.call('HDEL', lock, 'holdfast:none')
-  return { 1, now, redis.call('PTTL', lock) }
+  return { 1, now, redis.call('PTTL', lock) } -- transferred
 end
 replace_holder(lock, current, to, 1, ttl)
-return { 1, now, ttl }
+return { 1, now, ttl } -- transferred

@@ -16,11 +16,11 @@ local lock, holder, lease, count = KEYS[1], ARGV[1], tonumber(ARGV[3]), ARGV[4]
 local now = clock()
 local ttl = math.min(tonumber(ARGV[2]) - now, lease)
 if ttl <= 0 then
-  return { 3, now }
+  return { 3, now } -- deadline passed
 end
 if redis.call('HEXISTS', lock, holder) == 0 then
   require_primary(lock)
-  return { 0, now }
+  return { 0, now } -- not held
 end
 local key_ttl = redis.call('PTTL', lock)
 if key_ttl >= 0 then -- PEXPIRE first, so that HSET succeeds at maxmemory; see replace_holder in lib_holder.lua
@@ -28,4 +28,4 @@ if key_ttl >= 0 then -- PEXPIRE first, so that HSET succeeds at maxmemory; see r
   redis.call('PEXPIRE', lock, string.format('%.0f', key_ttl))
 end
 redis.call('HSET', lock, holder, count)
-return { 1, now, key_ttl < 0 and lease or key_ttl }
+return { 1, now, key_ttl < 0 and lease or key_ttl } -- updated

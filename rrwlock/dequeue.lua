@@ -28,18 +28,18 @@ end
 if dropped then
   redis.call('ZREM', writers, ticket)
   redis.call('ZREM', readers, ticket)
-  return { 1, now, publish(channel, '1') }
+  return { 1, now, publish(channel, '1') } -- removed
 end
 if redis.call('ZREM', writers, ticket) == 1 then
   local last = writer_waits(writers, now) == 0
-  return { 1, now, last and publish(channel, '1') or 0 }
+  return { 1, now, last and publish(channel, '1') or 0 } -- removed
 end
 local phase_end = read_phase_end(readers, now)
 if redis.call('ZREM', readers, ticket) == 0 then
-  return { 0, now }
+  return { 0, now } -- no such ticket
 end
 if phase_end > 0 and redis.call('ZCOUNT', readers, '(' .. now, '+inf') == 1 then
   redis.call('ZREM', readers, '')
-  return { 1, now, publish(channel, '0') }
+  return { 1, now, publish(channel, '0') } -- removed
 end
-return { 1, now, 0 }
+return { 1, now, 0 } -- removed

@@ -18,15 +18,15 @@ local lock, readers, channel = KEYS[1], KEYS[3], ARGV[2]
 
 local now, holders = clock(), load_holders()
 if tonumber(ARGV[1]) <= now then
-  return { 3, now }
+  return { 3, now } -- deadline passed
 end
 local mode = mode_of(lock)
 if mode == 'foreign' then
-  return { 5, now }
+  return { 5, now } -- another kind of hash
 end
 local _, _, foreign = holders.scan(lock, '')
 if foreign then
-  return { 5, now }
+  return { 5, now } -- another kind of hash
 end
 -- remove removes a field and the keys of its read holds, and reports whether it existed.
 local function remove(field)
@@ -51,7 +51,7 @@ for i = 4, #ARGV do
   end
 end
 if not released then
-  return { 0, now }
+  return { 0, now } -- not held
 end
 local longest, has_writer = holders.scan(lock, '')
 if longest == -2 and not has_writer then
@@ -60,4 +60,4 @@ end
 if mode == 'write' then
   start_read_phase(readers, now, tonumber(ARGV[3]))
 end
-return { 1, now, publish(channel, mode == 'write' and '1' or '0') }
+return { 1, now, publish(channel, mode == 'write' and '1' or '0') } -- released

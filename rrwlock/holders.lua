@@ -11,7 +11,7 @@ local lock, mode = KEYS[1], ARGV[1]
 
 local current_mode = mode_of(lock)
 if current_mode == 'foreign' then
-  return { 5, clock() }
+  return { 5, clock() } -- another kind of hash
 end
 local found = { 1, clock() }
 if current_mode == mode then
@@ -22,4 +22,4 @@ if current_mode == mode then
     end
   end
 end
-return found
+return found -- the holders

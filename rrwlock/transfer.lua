@@ -23,7 +23,7 @@ local reads, writes, first_seq = tonumber(ARGV[4]), tonumber(ARGV[6]), tonumber(
 
 local now, holders = clock(), load_holders()
 if deadline <= now then
-  return { 3, now }
+  return { 3, now } -- deadline passed
 end
 -- holds reports whether a holder has the lock in the mode that is being transferred.
 local function holds(holder)
@@ -44,12 +44,12 @@ if not found and first_seq > 0 then
     end
   end
   if found and reads <= 1 and holders.seq_of(found, client) > holders.seq_of(own, client) then
-    return { 4, now }
+    return { 4, now } -- superseded
   end
 end
 if not found or found ~= from and reads > 1 then
   require_primary(lock)
-  return { 0, now }
+  return { 0, now } -- not held
 end
 -- The hold keeps at least its remaining TTL.
 local ttl = reads > 0 and ttl_of(key_of(lock, found, 1)) or ttl_of(lock)
@@ -64,4 +64,4 @@ local longest = holders.scan(lock, to)
 local read_lease = math.max(ttl, math.min(tonumber(ARGV[5]), deadline - now))
 local write_lease = math.max(ttl, math.min(tonumber(ARGV[7]), deadline - now))
 store_holds(lock, to, math.max(holders.latest_seq(lock, to), holders.seq_of(to, holders.client_of(to))), reads, read_lease, writes, write_lease, longest)
-return { 1, now, math.max(read_lease, write_lease) }
+return { 1, now, math.max(read_lease, write_lease) } -- transferred

@@ -25,17 +25,17 @@ local reads, writes = tonumber(ARGV[3]), tonumber(ARGV[5])
 
 local now, holders = clock(), load_holders()
 if deadline <= now then
-  return { 3, now }
+  return { 3, now } -- deadline passed
 end
 local wrote = redis.call('HEXISTS', lock, holder .. ':write') == 1
 local read = redis.call('HEXISTS', lock, holder) == 1 and ttl_of(key_of(lock, holder, 1)) ~= -2
 if not wrote and (not read or writes > 0) then
   require_primary(lock)
-  return { 0, now }
+  return { 0, now } -- not held
 end
 local seq = tonumber(ARGV[9])
 if holders.latest_seq(lock, holder) >= seq then
-  return { 4, now }
+  return { 4, now } -- superseded
 end
 local longest = holders.scan(lock, holder)
 local read_lease = holders.read_lease_for(lock, holder, tonumber(ARGV[4]), deadline - now)
@@ -46,4 +46,4 @@ if wrote and writes == 0 then
   start_read_phase(readers, now, tonumber(ARGV[8]))
   publish(ARGV[7], '1')
 end
-return { 1, now, math.max(read_lease, write_lease), 0, writes == 0 and writer_waits(KEYS[2], now) or 0 }
+return { 1, now, math.max(read_lease, write_lease), 0, writes == 0 and writer_waits(KEYS[2], now) or 0 } -- updated

@@ -4,7 +4,7 @@
 --
 -- KEYS     see expired.lua
 -- ARGV     default: an integer > 0; channel: notified when the default is set; name:
---          'acquire', 'release', 'extend' or 'add'; then the arguments of that operation
+--          'acquire', 'release', 'abandon', 'extend' or 'add'; then the arguments of that operation
 --
 -- Returns  the reply of the operation. If the stored total differs from the default at an acquire that is granted
 --          or refused as a whole, a colon and that total follow

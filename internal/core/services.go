@@ -35,7 +35,7 @@ type Services struct {
 	Watchdog  *watchdog.Watchdog
 	// Checks runs the checks of fixed leases. See Check.
 	Checks *watchdog.Watchdog
-	// Numbered sends the operations that must run exactly once.
+	// Numbered sends the operations that must run at most once.
 	Numbered *numbered.Client
 	// Lease is the lease of auto-renewed holds.
 	Lease time.Duration

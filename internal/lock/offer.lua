@@ -7,4 +7,4 @@
 -- Writes   the queue      Publishes  see queue.lua
 -- Repeat   see queue.lua
 local queue = open_queue(1)
-return queue and queue:settle(redis.call('PTTL', KEYS[1]) == -2 and 1 or 0) or ''
+return queue and queue:settle(redis.call('PTTL', KEYS[1]) == -2 and 1 or 0) or '' -- offer the lock if it is free
