@@ -71,7 +71,7 @@ func (e *Expirable) Do(ctx context.Context, fn func(ctx context.Context) error, 
 	if err != nil {
 		return errs.NotDone(err)
 	}
-	return hold.Do(p, fn, func() error { return p.Release(ctx) }, func(err error) bool { return e.obj.Svc.OmitReleaseError(e.Name(), err) })
+	return hold.Do(p, fn, func() error { return p.Release(ctx) }, func(err error) bool { return e.svc.OmitReleaseError(e.Name(), err) })
 }
 
 // joinErrors is like errors.Join, but does not wrap a single error.
@@ -110,6 +110,7 @@ func (e *Expirable) acquire(ctx context.Context, n int, opts []Option, blocking 
 // acquisition is one call of Acquire or Resume.
 type acquisition struct {
 	sem       *Expirable
+	svc       *core.Services
 	op        string // operation name for error texts
 	wanted    int
 	lease     time.Duration
@@ -123,12 +124,13 @@ type acquisition struct {
 }
 
 func (e *Expirable) newAcquisition(opName string, wanted int, options hold.Options) *acquisition {
-	e.obj.Svc.Setup.CheckOptions(&options)
+	e.svc.Setup.CheckOptions(&options)
 	return &acquisition{
 		sem:       e,
+		svc:       e.svc,
 		op:        opName,
 		wanted:    wanted,
-		lease:     cmp.Or(options.Lease, e.obj.Svc.Lease),
+		lease:     cmp.Or(options.Lease, e.svc.Lease),
 		autoRenew: !options.LeaseSet,
 		options:   options,
 	}
@@ -145,17 +147,17 @@ func (a *acquisition) run(ctx context.Context, acquire, undo func() error) (perm
 	defer func() {
 		if !isComplete || !isReported { // no permits, or a hook has called runtime.Goexit and nobody gets them
 			for _, p := range permits {
-				a.sem.obj.Svc.WarnUnreleased(a.sem.Name(), p.Release(context.WithoutCancel(ctx)))
+				a.svc.WarnUnreleased(a.sem.Name(), p.Release(context.WithoutCancel(ctx)))
 			}
 		}
 	}()
-	finish := a.sem.obj.Svc.BeginAcquire(a.sem.subject(ctx, a.wanted, ""))
+	finish := a.svc.BeginAcquire(a.sem.subject(ctx, a.wanted, ""))
 	defer func() {
 		finish("", err, trackers...)
 		isReported = true
 	}()
-	a.sem.obj.Svc.BeginRequest() // Shutdown waits until the permits are registered or undone
-	defer a.sem.obj.Svc.EndRequest()
+	a.svc.BeginRequest() // Shutdown waits until the permits are registered or undone
+	defer a.svc.EndRequest()
 	if err := acquire(); err != nil {
 		return nil, err
 	}
@@ -164,7 +166,9 @@ func (a *acquisition) run(ctx context.Context, acquire, undo func() error) (perm
 		return nil, joinErrors(fmt.Errorf("%w: %s %s", errs.ErrClosed, a.op, errs.Quote(a.sem.Name())), undo())
 	}
 	for _, p := range permits {
-		trackers, p.parent = append(trackers, p.grant.tracker), p.grant.tracker.Enter(ctx)
+		tracker := p.grant.tracker
+		trackers = append(trackers, tracker)
+		p.parent = tracker.Enter(ctx)
 	}
 	isComplete = true
 	return permits, nil

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/lease"
@@ -44,6 +45,7 @@ const (
 // changes. Both embed it, so that its exported methods become theirs.
 type counter struct {
 	obj      *object.Object
+	svc      *core.Services
 	channel  string
 	queueKey string // identifies the local queues of this client's waiters
 
@@ -54,7 +56,7 @@ type counter struct {
 // newCounter returns a counter that runs the operations of ops on o. extraKeys are appended to their KEYS.
 func newCounter(o *object.Object, queueKey string, ops *script.Script, extraKeys ...string) counter {
 	o.SetOperations(ops, "a string that is not a number of permits", extraKeys...)
-	return counter{obj: o, channel: keys.Prefixed("redisson_sc", o.RedisKey()), queueKey: queueKey}
+	return counter{obj: o, svc: o.Svc, channel: keys.Prefixed("redisson_sc", o.RedisKey()), queueKey: queueKey}
 }
 
 // Name returns the name of the semaphore.
@@ -156,8 +158,8 @@ func (s counter) mutateAdd(ctx context.Context, opName string, n int64, op numbe
 // wakeLocalWaiters wakes this client's waiters if Redis rejected PUBLISH, because no notification will.
 func (s counter) wakeLocalWaiters(publishDenied bool) {
 	if publishDenied {
-		s.obj.Svc.WarnPublishDenied(s.obj.RedisKey())
-		s.obj.Svc.Waits.WakeAll(s.queueKey)
+		s.svc.WarnPublishDenied(s.obj.RedisKey())
+		s.svc.Waits.WakeAll(s.queueKey)
 	}
 }
 
@@ -210,6 +212,6 @@ func (s counter) validateTTL(opName string, d time.Duration) (int64, error) {
 	if d <= 0 {
 		return 0, s.obj.Invalid(opName, "TTL %v is not positive; use Delete to remove the semaphore", d)
 	}
-	s.obj.Svc.Setup.CheckUnit("the TTL of a semaphore", d)
+	s.svc.Setup.CheckUnit("the TTL of a semaphore", d)
 	return lease.Round(d).Milliseconds(), nil
 }

@@ -24,7 +24,7 @@ import (
 // gradually. An acquire that finds more than n permits free logs a warning. A stored number below n causes no warning,
 // because it looks the same as permits in use.
 func (s *Semaphore) WithDefault(n int64) *Semaphore {
-	bounded := NewSemaphore(s.obj.Svc, s.Name())
+	bounded := NewSemaphore(s.svc, s.Name())
 	bounded.setDefault(n)
 	return bounded
 }
@@ -40,7 +40,7 @@ func (s *Semaphore) WithDefault(n int64) *Semaphore {
 // Use the same n in every process. To change it, also call SetPermits with the new n. An acquire that finds another
 // total logs a warning.
 func (e *Expirable) WithDefault(n int64) *Expirable {
-	bounded := NewExpirable(e.obj.Svc, e.Name())
+	bounded := NewExpirable(e.svc, e.Name())
 	bounded.setDefault(n)
 	return bounded
 }
@@ -61,7 +61,7 @@ func (s counter) applyDefault(op numbered.Operation) numbered.Operation {
 
 // warnOfStored logs the detail of a reply of default.lua.
 func (s *Semaphore) warnOfStored(free string, site hold.CallSite) {
-	s.obj.Svc.WarnStoredLimit(core.StoredLimit{
+	s.svc.WarnStoredLimit(core.StoredLimit{
 		Kind: "semaphore", Name: s.Name(), Stored: "at least " + free, Default: strconv.FormatInt(s.defaultPermits, 10), Site: site,
 		Remedy: "call Delete while no permit is in use, or use ExpirableSemaphore with WithLimit, which stores no number",
 	})
@@ -69,7 +69,7 @@ func (s *Semaphore) warnOfStored(free string, site hold.CallSite) {
 
 // warnOfStored logs the detail of a reply of permits_default.lua.
 func (e *Expirable) warnOfStored(total string, site hold.CallSite) {
-	e.obj.Svc.WarnStoredLimit(core.StoredLimit{
+	e.svc.WarnStoredLimit(core.StoredLimit{
 		Kind: HandleKind, Name: e.Name(), Stored: total, Default: strconv.FormatInt(e.defaultPermits, 10), Site: site,
 		Remedy: "use WithLimit, which stores no number; or call SetPermits with the default if Java clients share the name",
 	})

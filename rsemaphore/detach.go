@@ -30,7 +30,7 @@ func (p *Permit) Detach() (handle string, err error) {
 	if g.limit.IsSet() {
 		return "", g.limit.ErrDetach(p.Name())
 	}
-	if err := g.sem.extend(context.Background(), g.id, max(g.sem.obj.Svc.Lease, g.lease.Duration())); err != nil {
+	if err := g.sem.extend(context.Background(), g.id, max(g.svc.Lease, g.lease.Duration())); err != nil {
 		return "", err
 	}
 	if !g.end(errs.ErrReleased) {

@@ -135,7 +135,7 @@ func (e *Expirable) Extend(ctx context.Context, id string, d time.Duration) erro
 	if d <= 0 {
 		return errs.Invalid("extend a permit of %s by %v: the duration must be positive", errs.Quote(e.Name()), d)
 	}
-	e.obj.Svc.Setup.CheckUnit("the time of Extend", d)
+	e.svc.Setup.CheckUnit("the time of Extend", d)
 	return e.extend(ctx, i, lease.Round(d))
 }
 
@@ -146,7 +146,7 @@ func (e *Expirable) extend(ctx context.Context, i id, d time.Duration) error {
 	if !ok {
 		return cmp.Or(e.obj.Validate(ctx, opName), fmt.Errorf("%w: %s %s", errs.ErrClosed, opName, errs.Quote(e.Name())))
 	}
-	latest := time.Now().Add(e.obj.Svc.CommandTimeout) // at which the operation can run
+	latest := time.Now().Add(e.svc.CommandTimeout) // at which the operation can run
 	op.OnLateResult = func(reply numbered.Reply) { e.registry.endExtend(own, reply, d, latest) }
 	reply, err := e.obj.MutateHeld(ctx, opName, e.applyDefault(op))
 	if !reply.Canceled {
@@ -161,7 +161,7 @@ func (e *Expirable) extend(ctx context.Context, i id, d time.Duration) error {
 		g.end(g.lossError("was missing when it was extended"))
 		return g.err()
 	case g != nil && g.lease.Extend(reply.SentAt, d):
-		e.obj.Svc.Watchdog.Reschedule(&g.lease)
+		e.svc.Watchdog.Reschedule(&g.lease)
 	}
 	return nil
 }
@@ -200,7 +200,7 @@ type counts struct {
 func (e *Expirable) readCounts(ctx context.Context, argv ...any) (n counts, err error) {
 	key := e.obj.RedisKey()
 	call := script.NewCall(countsScript, []string{key, permitsKey(key)}, argv...)
-	reply, err := e.obj.ReadScript(ctx, opRead, time.Now().Add(e.obj.Svc.CommandTimeout), call.ReadOnly())
+	reply, err := e.obj.ReadScript(ctx, opRead, time.Now().Add(e.svc.CommandTimeout), call.ReadOnly())
 	if err != nil {
 		return n, err
 	}

@@ -24,36 +24,34 @@ func (g *grant) setLimit(limit hold.Limit) {
 	g.limit.Limit = limit
 	if limit.IsSet() {
 		g.limit.released = make(chan struct{})
-		g.limit.timer = time.AfterFunc(limit.Max, func() { g.sem.obj.Svc.Tasks.Do(func() { _ = g.checkEnded() }) })
+		g.limit.timer = time.AfterFunc(limit.Max, func() { g.svc.Tasks.Do(func() { _ = g.checkEnded() }) })
 	}
 }
 
 // endOverdue ends a permit whose limit has passed, and releases it one safety margin later.
 func (g *grant) endOverdue() {
-	svc := g.sem.obj.Svc
-	svc.BeginRequest() // Shutdown waits for the release
+	g.svc.BeginRequest() // Shutdown waits for the release
 	ended := g.end(g.limit.Exceeded(g.lease.Name, g.callSite))
 	release := func() {
-		defer svc.EndRequest()
+		defer g.svc.EndRequest()
 		g.releaseAfterMargin()
 	}
-	if !ended || !svc.Tasks.Go(release) {
-		svc.EndRequest()
+	if !ended || !g.svc.Tasks.Go(release) {
+		g.svc.EndRequest()
 	}
 }
 
 // releaseAfterMargin releases an overdue permit after the safety margin, unless the client is closed first.
 func (g *grant) releaseAfterMargin() {
-	svc := g.sem.obj.Svc
 	select {
-	case <-time.After(lease.Margin(min(g.lease.Duration(), svc.Lease))):
-	case <-svc.Tasks.Done():
+	case <-time.After(lease.Margin(min(g.lease.Duration(), g.svc.Lease))):
+	case <-g.svc.Tasks.Done():
 		return
 	case <-g.limit.released:
 		return
 	}
 	if err := g.sem.releaseExisting(context.Background(), []id{g.id}); err != nil && !errors.Is(err, errs.ErrClosed) {
-		svc.Log.Warn("holdfast: could not release a permit that was held too long; it expires by itself",
+		g.svc.Log.Warn("holdfast: could not release a permit that was held too long; it expires by itself",
 			"name", g.lease.Name, "permit", g.lease.Field, "cause", err)
 	}
 }

@@ -51,7 +51,7 @@ func (r *registry) endExtend(g *grant, reply numbered.Reply, d time.Duration, la
 	}
 	ranAt := reply.ServerTime
 	if ranAt == 0 && reply.MaybeRan {
-		ranAt, _ = g.sem.obj.Svc.Runner.Clocks.At(g.sem.obj.RedisKey(), latest) // known since the permit was acquired
+		ranAt, _ = g.svc.Runner.Clocks.At(g.lease.Key, latest) // known since the permit was acquired
 	}
 	if ranAt != 0 && (reply.Err == nil || reply.MaybeRan) {
 		g.noteAsked(ranAt + d.Milliseconds())
@@ -134,26 +134,25 @@ const lossMessage = "holdfast: permit lost"
 // logLoss logs that a permit has ended without a release. If its fixed lease has expired and the user has its ID, the permit
 // may have been passed on, so one look at Redis decides the level. Without that look nothing is logged.
 func (g *grant) logLoss(cause error) {
-	svc := g.sem.obj.Svc
 	attrs := []any{"name", g.lease.Name, "permit", g.lease.Field, "why", cause}
 	look := func() {
 		switch n, err := g.sem.readCounts(context.Background(), string(g.id)); {
 		case errors.Is(err, errs.ErrClosed): // the permit may well be held
-			svc.Log.Warn(lossMessage, attrs...)
+			g.svc.Log.Warn(lossMessage, attrs...)
 		case err == nil && n.expiry == 0: // Redis can't tell a release from a loss
-			svc.LogExpiry(slog.LevelWarn, g.callSite, lossMessage+"? ignore this if another process has released it by its ID", attrs...)
+			g.svc.LogExpiry(slog.LevelWarn, g.callSite, lossMessage+"? ignore this if another process has released it by its ID", attrs...)
 		case err != nil || n.expiry <= g.askedUntil.Load():
-			svc.LogExpiry(slog.LevelError, g.callSite, lossMessage, attrs...)
+			g.svc.LogExpiry(slog.LevelError, g.callSite, lossMessage, attrs...)
 		default:
-			svc.Log.Info("holdfast: a permit's lease has ended here, and another client has extended it", "name", g.lease.Name, "permit", g.lease.Field)
+			g.svc.Log.Info("holdfast: a permit's lease has ended here, and another client has extended it", "name", g.lease.Name, "permit", g.lease.Field)
 		}
 	}
 	switch hasExpired := g.isFixed() && !errors.Is(cause, errs.ErrHeldTooLong) && g.lease.Passed(time.Now()); {
 	case !hasExpired:
-		svc.LogAboutHold(slog.LevelError, g.callSite, lossMessage, attrs...)
+		g.svc.LogAboutHold(slog.LevelError, g.callSite, lossMessage, attrs...)
 	case !g.isIDKnown.Load():
-		svc.LogExpiry(slog.LevelError, g.callSite, lossMessage, attrs...)
-	case svc.MayQueryForExpiry(g.callSite) && !svc.Tasks.Go(look):
-		svc.Log.Warn(lossMessage, attrs...)
+		g.svc.LogExpiry(slog.LevelError, g.callSite, lossMessage, attrs...)
+	case g.svc.MayQueryForExpiry(g.callSite) && !g.svc.Tasks.Go(look):
+		g.svc.Log.Warn(lossMessage, attrs...)
 	}
 }

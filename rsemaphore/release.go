@@ -95,16 +95,16 @@ func (e *Expirable) releaseExisting(ctx context.Context, ids []id) error {
 // the grace period, it returns ErrUncertain, and the release continues in the background.
 func (e *Expirable) releaseDetachable(ctx context.Context, all bool, ids []id) (int, error) {
 	var n int
-	e.obj.Svc.BeginRequest() // Shutdown waits for it
-	waitCtx, stop := e.obj.Svc.Runner.WithGrace(ctx)
+	e.svc.BeginRequest() // Shutdown waits for it
+	waitCtx, stop := e.svc.Runner.WithGrace(ctx)
 	defer stop()
-	err, finished := task.RunDetachable(e.obj.Svc.Tasks, waitCtx.Done(), func() (err error) {
-		defer e.obj.Svc.EndRequest()
+	err, finished := task.RunDetachable(e.svc.Tasks, waitCtx.Done(), func() (err error) {
+		defer e.svc.EndRequest()
 		n, err = e.releaseMany(context.WithoutCancel(ctx), all, ids)
 		return err
 	}, nil)
 	if !finished {
-		return 0, errs.Failed(opRelease, e.Name(), e.obj.Svc.Runner.CanceledReleaseError(ctx, nil), true)
+		return 0, errs.Failed(opRelease, e.Name(), e.svc.Runner.CanceledReleaseError(ctx, nil), true)
 	}
 	return n, err
 }

@@ -115,18 +115,18 @@ func (s *Semaphore) acquire(ctx context.Context, n int64, opts []Option, blockin
 	if err := s.obj.ValidateOpen(ctx, opAcquire); err != nil {
 		return err
 	}
-	finish := s.obj.Svc.BeginAcquire(s.subject(ctx, n))
+	finish := s.svc.BeginAcquire(s.subject(ctx, n))
 	request := s.request(n, options, blocking)
 	request.What, request.Acquirer = opAcquire, countAcquirer{s}
 	_, err := s.obj.Acquire(ctx, object.Caller{Kind: "semaphore", Site: hold.CallSiteAt(2)}, request)
 	if err == nil {
-		s.obj.Svc.Reports.CountPermits(s.obj.RedisKey(), n)
+		s.svc.Reports.CountPermits(s.obj.RedisKey(), n)
 	}
 	err = options.Explain(err)
 	isReported := false
 	defer func() {
 		if err == nil && !isReported { // the observer has called runtime.Goexit, so nobody would release them
-			s.obj.Svc.WarnUnreleased(s.Name(), s.Release(context.WithoutCancel(ctx), n))
+			s.svc.WarnUnreleased(s.Name(), s.Release(context.WithoutCancel(ctx), n))
 		}
 	}()
 	finish("", err)
@@ -182,10 +182,10 @@ func (s *Semaphore) release(ctx context.Context, n int64, ifExists bool) (bool, 
 	if err := s.validateCount(opRelease, n, 1); err != nil {
 		return false, err
 	}
-	s.obj.Svc.Reports.CountPermits(s.obj.RedisKey(), -n)
+	s.svc.Reports.CountPermits(s.obj.RedisKey(), -n)
 	existed, err := s.mutateAdd(ctx, opRelease, n, s.releaseOp(n, ifExists))
 	if existed || errors.Is(err, errs.ErrUncertain) || errors.Is(err, errs.ErrUnavailable) {
-		s.obj.Svc.Emit(hold.Released{Subject: s.subject(ctx, n), Err: err})
+		s.svc.Emit(hold.Released{Subject: s.subject(ctx, n), Err: err})
 	}
 	return existed, err
 }

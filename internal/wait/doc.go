@@ -51,8 +51,36 @@
 //     same command to the first ticket that it fits.
 //  7. A receives the message and retries, and permits_acquire.lua grants the permit. A's ticket is removed, or goes
 //     to the back if A has more waiters.
+//  8. The caller returns from Enqueue with the permit's ID. rsemaphore/registry.go registers the permit, so that
+//     Shutdown and reports find it, and passes its lease to the watchdog.
+//  9. Unless that lease is fixed, the watchdog renews it every third of its length. permits_renew.lua is safe to repeat,
+//     so renewals bypass this package and package numbered. One that finds the permit missing ends it
+//     (rsemaphore/permit.go).
 //
 // If A is frozen, B offers the permit to the next ticket when the offer to A lapses.
+//
+// # The five queues on that path
+//
+//	the local queue       wait/queue.go       a client's callers for one name and limit; "queue" in this package
+//	the operations        numbered/queue.go   what a client has yet to send for one key, one command at a time
+//	the turns             throttle/queue.go   new work that is held back while a server is overloaded
+//	the batches           transport/queue.go  commands for one server, until they leave on a connection
+//	the queue of clients  sched/queue.lua     in Redis: one ticket for each local queue that waits
+//
+// # The script of an expirable semaphore
+//
+// One command can carry several operations, so one script has them all. Each is a function in the table operations,
+// named by its numbered.Operation.Verb. rsemaphore/expirable.go and numbered.NewScript join these files, in this order:
+//
+//	numbered    clock, record                      the server's time; recognizing a duplicate
+//	sched       ticket, store, walk, queue         the queue of clients; loaded on demand
+//	wait        clients                            how an operation reaches that queue
+//	rsemaphore  number, permits_expiry, expired    shared functions: the number of permits, and their expiry
+//	            permits_acquire, permits_release,  the operations of the example
+//	            permits_settle
+//	            eleven more files                  rare operations, such as extend; loaded on demand
+//	numbered    undo                               also rare: undoing a grant that wasn't replicated
+//	            perform                            runs the command's operations, and records their results
 //
 // # Files
 //
