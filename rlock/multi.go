@@ -209,7 +209,8 @@ func (l *MultiLock) beginsByWaiting(c *compositeCall) bool {
 		return false
 	}
 	trip := first.roundTrip()
-	return c.deadline.IsZero() || trip > 0 && c.opts.Wait >= trip
+	isFastEnough := trip > 0 && c.opts.Wait >= trip
+	return c.deadline.IsZero() || isFastEnough
 }
 
 // wrapError turns the error of a round into that of the call. failed is as for multiRound.run.

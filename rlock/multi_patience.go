@@ -63,7 +63,10 @@ func (h *multiHistory) planAfter(failed *member) roundPlan {
 
 // patienceFor returns how long the round may wait for member i, which isn't its lead. That is 0 unless the round is patient.
 func (r *multiRound) patienceFor(i int) time.Duration {
-	if core := r.members[i].core(); !r.isPatient || core != nil && core.IsPatiencePaused() {
+	if !r.isPatient {
+		return 0
+	}
+	if core := r.members[i].core(); core != nil && core.IsPatiencePaused() {
 		return 0
 	}
 	total := min(r.since.Sub(r.history.start), maxPatience)

@@ -56,7 +56,8 @@ func (e *entry) nextAttemptLocked(now time.Time, reentrant *waiter) (*command, t
 // requestTurnLocked asks the gate whether the attempt of l may be sent now. If not, the sender is woken when it may. An attempt
 // is new work unless the client has a claim or a ticket that others wait for.
 func (e *entry) requestTurnLocked(l *line) bool {
-	hasTicket := l.ticket != nil || l.contender.IsQueued() || l.id == lineFair && l.blocking > 0 && l.lastSent > 0
+	isInFairQueue := l.id == lineFair && l.blocking > 0 && l.lastSent > 0
+	hasTicket := l.ticket != nil || l.contender.IsQueued() || isInFairQueue
 	if e.claim.owned || hasTicket {
 		return true
 	}

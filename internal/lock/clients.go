@@ -45,7 +45,8 @@ func (e *entry) addCallerLocked(w *waiter) {
 // queueAttemptLocked makes c, an acquire of the exclusive line, use the queue if anybody waits.
 func (e *entry) queueAttemptLocked(now time.Time, c *command) {
 	l, mode := c.line, sched.Wait
-	if e.claim.owned || c.args.Channel == "" || l.blocking == 0 && !l.contender.IsQueued() {
+	usesQueue := l.blocking > 0 || l.contender.IsQueued()
+	if e.claim.owned || c.args.Channel == "" || !usesQueue {
 		return
 	}
 	if l.blocking == 0 {

@@ -61,7 +61,10 @@ func (e *entry) warnLeavingWaiterLocked(now time.Time, w *waiter, cancelErr erro
 // lastingBlockerLocked returns a local hold that has blocked w for its whole wait, or nil. A call that waits for its own
 // hold has one. Under ordinary contention, the blocking hold changes.
 func (e *entry) lastingBlockerLocked(w *waiter) *grant {
-	if e.grants.len() == 0 || !e.blockedLocallyLocked(w) && !e.active.contention.isBehindWriter(&w.req) {
+	if e.grants.len() == 0 {
+		return nil
+	}
+	if !e.blockedLocallyLocked(w) && !e.active.contention.isBehindWriter(&w.req) {
 		return nil
 	}
 	g := e.grants.first()

@@ -34,7 +34,8 @@ func (h *Hold) SetLimit(limit hold.Limit) {
 
 // setLimitLocked gives g a limit, unless it has one that ends earlier.
 func (e *entry) setLimitLocked(now time.Time, g *grant, limit hold.Limit) {
-	if !g.isLive() || g.maxHold().IsSet() && g.maxHold().End.Before(limit.End) {
+	endsEarlier := g.maxHold().IsSet() && g.maxHold().End.Before(limit.End)
+	if !g.isLive() || endsEarlier {
 		return
 	}
 	e.removeLimitLocked(g)

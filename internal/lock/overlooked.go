@@ -23,7 +23,9 @@ func (l *Lock) warnIsHeldOverlooks(scope *owner.Scope, asked hold.CallSite) {
 // WarnUnlockOverlooks logs that Unlock has found no hold for ctx, although a live one may have been acquired with ctx or
 // a context around it. err is the error of Unlock.
 func (l *Lock) WarnUnlockOverlooks(ctx context.Context, err error, asked hold.CallSite) {
-	if notHeld, ok := errors.AsType[*errs.NotHeldError](err); ok && notHeld.Reason == errs.NeverHeld || errors.Is(err, errs.ErrNoOwner) {
+	notHeld, ok := errors.AsType[*errs.NotHeldError](err)
+	wasNeverHeld := ok && notHeld.Reason == errs.NeverHeld
+	if wasNeverHeld || errors.Is(err, errs.ErrNoOwner) {
 		l.warnOverlooked(owner.ScopeOf(ctx), asked, isSameOrInnerScope, "holdfast: Unlock released nothing for a context that may have acquired the hold, so the lock may leak: "+
 			"keep the hold that Lock returns, and defer its Unlock")
 	}
@@ -37,7 +39,7 @@ func isSameScope(scope, taken *owner.Scope) bool {
 }
 
 func isSameOrInnerScope(scope, taken *owner.Scope) bool {
-	return scope.Within(taken) || scope.Owner == nil && taken.ID() == owner.ID{} // nothing is within the empty scope
+	return scope.Within(taken) || (scope.Owner == nil && taken.ID() == owner.ID{}) // nothing is within the empty scope
 }
 
 func (l *Lock) warnOverlooked(scope *owner.Scope, asked hold.CallSite, matches scopeMatch, message string) {

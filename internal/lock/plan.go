@@ -158,7 +158,8 @@ func (e *entry) takeoverLocked(now time.Time) *waiter {
 // needsUpdateLocked reports whether Redis has yet to confirm an operation or the current hold counts.
 func (e *entry) needsUpdateLocked(now time.Time) bool {
 	isDeferred := now.Before(e.claim.countsDueAt) && e.claim.synced != unknownCounts
-	return len(e.pending) > 0 || e.holdsLocked() != e.claim.synced && !isDeferred
+	areCountsDue := e.holdsLocked() != e.claim.synced && !isDeferred
+	return len(e.pending) > 0 || areCountsDue
 }
 
 // updateCommandLocked makes a command that stores the current hold counts and leases.

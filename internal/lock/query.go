@@ -44,7 +44,10 @@ func (l *Lock) isLockedLocally() bool {
 func (l *Lock) isHeldAs(ctx context.Context, kind *Kind, holderID string) (bool, error) {
 	if kind.SharesWithStrings {
 		holders, isString, err := l.holders(ctx, "query")
-		return slices.Contains(holders, holderID) || holderID == "" && (isString || len(holders) > 0), err
+		if holderID == "" {
+			return isString || len(holders) > 0, err
+		}
+		return slices.Contains(holders, holderID), err
 	}
 	value, err := l.obj.Read(ctx, "query", kind.HeldQuery(l.obj.RedisKey(), holderID))
 	return value.N > 0 || value.Text == kind.ID, err

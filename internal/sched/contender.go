@@ -157,7 +157,8 @@ func (c *Contender) subscribe(now time.Time, name Name, status Status, ttl time.
 		})
 	}
 	waitsLong := name.Timed && c.place == Front && ttl > minGrace
-	if c.own == nil && (c.place > Front || waitsLong || c.shared != nil && c.shared.startAt.After(now)) {
+	listensLater := c.shared != nil && c.shared.startAt.After(now)
+	if c.own == nil && (c.place > Front || waitsLong || listensLater) {
 		c.own = s.Listen(name.Channel+":holdfast:{"+s.ClientID+name.Variant+"}", c.wake)
 	}
 }

@@ -46,7 +46,10 @@ func ParseStatus(text string) Status {
 	}
 	var n [5]int64
 	var arrival int64
-	for i := 0; i < len(n)-1 || i < len(n) && text != ""; i++ {
+	for i := range n {
+		if i == len(n)-1 && text == "" { // the last field is optional
+			break
+		}
 		field, rest, _ := strings.Cut(text, ",")
 		if place, at, ok := strings.Cut(field, "@"); ok && i == 0 {
 			value, err := strconv.ParseInt(at, 10, 64)

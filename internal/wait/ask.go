@@ -97,7 +97,8 @@ func (a *ask) addLocked(waiters iter.Seq[*waiter], limit int) (complete bool) {
 			continue
 		}
 		extends := at != nil && at.Class == w.Class
-		if budget <= 0 || !extends && len(a.attempts) >= limit {
+		isFull := !extends && len(a.attempts) >= limit
+		if budget <= 0 || isFull {
 			return false
 		}
 		if !extends {

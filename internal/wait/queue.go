@@ -134,7 +134,10 @@ func (q *queue) advanceLocked() {
 	if at := q.contender.RefreshAt(); q.state == idle && q.last.err == nil && !at.IsZero() && at.Before(q.timerAt) {
 		q.wakeAtLocked(at)
 	}
-	if q.state == idle && !task.IsClosed(q.loop.Closed) && (q.due || q.last.err == nil && q.mayFitLocked()) {
+	if q.state != idle || task.IsClosed(q.loop.Closed) {
+		return
+	}
+	if q.due || (q.last.err == nil && q.mayFitLocked()) {
 		a := &ask{queue: q}
 		q.state, q.submittedAt = submitted, time.Now()
 		// Submit fails only after Loop.Closed has ended all waits.
@@ -160,7 +163,8 @@ func (q *queue) mayFitLocked() bool {
 		return true
 	case q.order == Strict: // the size of a charge doesn't say which limit it needs
 		first := q.line.Any()
-		return first.Wanted < q.last.refused || first.IsCharge && first.Class != q.last.class
+		isAnotherCharge := first.IsCharge && first.Class != q.last.class
+		return first.Wanted < q.last.refused || isAnotherCharge
 	}
 	waiting, passedOver := q.line.Smallest()
 	return min(waiting, passedOver) < q.last.refused

@@ -38,7 +38,7 @@ func (v *verdict) refuse(at *Attempt) {
 	if !v.isBlocked() || size <= v.refused {
 		v.refused, v.busy = size, at.result.Busy
 	}
-	if v.ttl < 0 || ttl >= 0 && ttl < v.ttl {
+	if v.ttl < 0 || (ttl >= 0 && ttl < v.ttl) {
 		v.ttl = ttl
 	}
 	reported := at.result.Busy
