@@ -220,7 +220,8 @@ func (g *compositeHold) endMembers(ctx context.Context, end func(*Hold, context.
 	if g.round != nil {
 		g.round.close()
 	}
-	members, start := g.snapshot(), time.Now()
+	members := g.snapshot()
+	start := time.Now()
 	var ended atomic.Int32
 	results := forEachDetached(ctx, g.memberTimeout, len(members), func(ctx context.Context, i int) error {
 		err := end(members[i], ctx)

@@ -50,7 +50,9 @@ func (s *holdSet) add(g *compositeHold) {
 	s.pruneLocked()
 	s.lastSeq++
 	p := &g.place
-	p.seq, p.scope, p.inAll = s.lastSeq, scope, s.all.PushBack(g)
+	p.seq = s.lastSeq
+	p.scope = scope
+	p.inAll = s.all.PushBack(g)
 	if !indexed {
 		p.inDeep = s.deep.PushBack(g)
 	}

@@ -161,9 +161,11 @@ func (l *MultiLock) Do(ctx context.Context, fn func(ctx context.Context) error, 
 // off for a random, growing time. All calls also use the same order, so among calls that start together, the one that gets
 // the first member makes progress.
 func (l *MultiLock) acquire(c compositeCall) (*Hold, error) {
-	ctx, history := c.ctx, &multiHistory{start: time.Now()}
+	ctx := c.ctx
+	history := &multiHistory{start: time.Now()}
 	l.releaseExpired(ctx)
-	plan, expiredRounds := roundPlan{awaitsLead: l.beginsByWaiting(&c)}, 0
+	plan := roundPlan{awaitsLead: l.beginsByWaiting(&c)}
+	expiredRounds := 0
 	var delay time.Duration
 	endReport := func() {}
 	defer func() { endReport() }()

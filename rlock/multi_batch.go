@@ -90,7 +90,8 @@ func (r *multiRound) tryBatch(batch []int) (failed *member, err error) {
 // tryAtOnce makes one attempt for each member of a batch. It returns how many precede the first that failed, and that one's
 // error. The holds after it are in r.holds, but no later hold is nested in them.
 func (r *multiRound) tryAtOnce(batch []int) (acquired int, firstErr error) {
-	ctx, opts := nestedContext(r.call.ctx, r.last), append(r.call.memberOpts, hold.Continues) //nolint:gocritic // it has no spare capacity
+	ctx := nestedContext(r.call.ctx, r.last)
+	opts := append(r.call.memberOpts, hold.Continues) //nolint:gocritic // it has no spare capacity
 	calls := make([]lock.Call, len(batch))
 	for n, i := range batch {
 		defer calls[n].Close(ctx)
@@ -106,7 +107,8 @@ func (r *multiRound) tryAtOnce(batch []int) (acquired int, firstErr error) {
 			r.history.foundBusy(i)
 		}
 		if firstErr = cmp.Or(firstErr, err); firstErr == nil {
-			r.last, acquired = h, n+1
+			r.last = h
+			acquired = n + 1
 		}
 	}
 	return acquired, firstErr

@@ -90,7 +90,9 @@ func (r *multiRound) useBy(batches [][]int) time.Time {
 // members at once, so that one is probably about to be free. It also decides a conflict in favor of the call that is in
 // order: a call whose lead is a later member gives way at once.
 func (r *multiRound) try(i int) error {
-	m, call, how := r.members[i], r.call, memberWait{tryFirst: true}
+	m := r.members[i]
+	call := r.call
+	how := memberWait{tryFirst: true}
 	if r.last != nil {
 		call.memberOpts = slices.Clip(append(call.memberOpts, hold.Continues, hold.Unreported))
 		if r.call.waits && i > r.lead && m.core() != nil {
@@ -100,7 +102,8 @@ func (r *multiRound) try(i int) error {
 	var patient *patientWait
 	if wait := r.patienceFor(i); wait > how.wait {
 		patient = &patientWait{start: time.Now()}
-		how.wait, how.onBusy = wait, patient.noteBusy
+		how.wait = wait
+		how.onBusy = patient.noteBusy
 	}
 	h, err := call.tryMember(nestedContext(r.call.ctx, r.last), m, how)
 	if patient != nil {

@@ -221,7 +221,8 @@ func (l *QuorumLock) acquire(call compositeCall) (_ *Hold, err error) {
 	expiredRounds := 0
 	var lastErr error // from the latest round that wasn't cut short, or else from the first
 	var backoff time.Duration
-	for n, waits := 0, c.waits; ; n++ {
+	waits := c.waits
+	for {
 		if waits {
 			if h, err := c.wait(); h != nil || err != nil {
 				return h, err

@@ -78,10 +78,12 @@ func (l *QuorumLock) findWitness(ctx context.Context, gate sighting) (witness si
 			replies <- seen
 		}()
 	}
-	held, isDecided := 1, false
+	held := 1
+	isDecided := false
 	for n := range others {
 		if seen := <-replies; !isDecided && seen.holder != "" && ownerOf(seen.holder) == ownerOf(gate.holder) {
-			witness, held = seen, held+1
+			witness = seen
+			held++
 		}
 		missing := len(others) - n - 1
 		if isDecided = held >= l.need || held+missing < l.need; isDecided {

@@ -51,7 +51,8 @@ func (r *round) join(ctx context.Context, req *request, h *Hold) bool {
 			_ = m.innerContext().Err() // ends a member whose lease has expired by the wall clock only
 		}
 		g.mu.Lock()
-		wanted, onEnd := g.terms, r.onMemberEnd
+		wanted := g.terms
+		onEnd := r.onMemberEnd
 		held := r.state == roundWon && !g.ending.Load() && !g.expiresAtLocked().IsZero()
 		joins := held && wanted == applied
 		if joins {

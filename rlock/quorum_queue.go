@@ -186,7 +186,8 @@ const maxRefusalAge = time.Second
 func (c *queuedCaller) sharedRefusal() error {
 	queues.mu.Lock()
 	defer queues.mu.Unlock()
-	q, now := c.queue, time.Now()
+	q := c.queue
+	now := time.Now()
 	switch {
 	case q.callers == 1:
 		return nil
@@ -214,7 +215,10 @@ func (q *quorumQueue) refusalLocked() error {
 
 // reportRefusal records the error of a vote, which applies to every caller.
 func (q *quorumQueue) reportRefusal(refusal error) {
-	q.update(func(now time.Time) { q.refusal, q.refusedAt = refusal, now })
+	q.update(func(now time.Time) {
+		q.refusal = refusal
+		q.refusedAt = now
+	})
 }
 
 // reportVote records the replies to a round that asked all members at once. It reports whether the next round waits
@@ -247,7 +251,12 @@ func (c *queuedCaller) reportCheck(check gateCheck, contended bool) (p plan, wai
 // precede the report of the round, or the next caller could vote while the lock is held.
 func (c *queuedCaller) reportHold(refusal error) {
 	q := c.queue
-	q.update(func(now time.Time) { q.holder, q.refusal, q.refusedAt, c.wonAt = c, refusal, now, now })
+	q.update(func(now time.Time) {
+		q.holder = c
+		q.refusal = refusal
+		q.refusedAt = now
+		c.wonAt = now
+	})
 }
 
 // reportRelease records that the call's hold, which ended at the given time, has been released on a majority.

@@ -130,7 +130,8 @@ func (r *round) countGrant(req *request, h *Hold) bool {
 // If the replies choose a gate, it also waits that extra time when one owner is known to have a majority. Otherwise
 // chance would decide which members have replied, and processes would wait at different gates.
 func (r *round) collect(seen *blockers, timeout time.Duration, choosesGate bool) (latency time.Duration, early bool) {
-	start, need := time.Now(), r.hold.composite.need
+	start := time.Now()
+	need := r.hold.composite.need
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	var t tally
@@ -172,7 +173,8 @@ func (r *round) collect(seen *blockers, timeout time.Duration, choosesGate bool)
 func (r *round) collectGrants(timeout time.Duration) {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
-	for granted, missing := 1, len(r.requests)-1; granted < r.hold.composite.need && missing > 0; missing-- {
+	granted := 1
+	for missing := len(r.requests) - 1; granted < r.hold.composite.need && missing > 0; missing-- {
 		select {
 		case req := <-r.replies:
 			if req.err == nil {

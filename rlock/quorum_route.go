@@ -72,7 +72,8 @@ func (r *route) turnTime() time.Duration {
 // enterGate starts or prolongs routeGate. Checks become rarer while the wait lasts. The jitter spreads those of a fleet.
 func (r *route) enterGate(now time.Time) {
 	d := min(r.turnTime()<<min(r.checks, 7), maxCheckInterval)
-	r.state, r.checkAt = routeGate, now.Add(d-rand.N(d/4))
+	r.state = routeGate
+	r.checkAt = now.Add(d - rand.N(d/4))
 	r.until = r.checkAt.Add(max(checkRoundTrips*r.roundTrip(), minCheckTimeout))
 	if r.gateClosed == nil {
 		r.gateClosed = make(chan struct{})
@@ -81,7 +82,8 @@ func (r *route) enterGate(now time.Time) {
 
 // enterDirect starts a time slice. It recalls the callers at the gate, which would compete with the votes.
 func (r *route) enterDirect(now time.Time) {
-	r.state, r.until = routeDirect, now.Add(sched.Slice(r.roundTrip()))
+	r.state = routeDirect
+	r.until = now.Add(sched.Slice(r.roundTrip()))
 	if r.gateClosed != nil {
 		close(r.gateClosed)
 		r.gateClosed = nil
@@ -167,7 +169,8 @@ func (r *route) onVote(now time.Time, v vote) {
 	r.chooseGate(usable)
 	contended := slices.ContainsFunc(usable, func(reply memberReply) bool { return reply.busy })
 	if v.won {
-		r.leftovers, r.checks = make(map[int]string), 0
+		r.leftovers = make(map[int]string)
+		r.checks = 0
 		for _, reply := range v.replies {
 			if reply.busy {
 				r.leftovers[reply.index] = reply.holder
@@ -223,7 +226,8 @@ func (r *route) onCheck(now time.Time, check gateCheck, contended bool) bool {
 		if r.leftovers == nil {
 			r.leftovers = make(map[int]string)
 		}
-		r.leftovers[r.gate], r.state = check.gate.holder, routeProbe
+		r.leftovers[r.gate] = check.gate.holder
+		r.state = routeProbe
 		return false
 	}
 	if contended {

@@ -108,7 +108,8 @@ func (r busyReply) isReserved() bool { return strings.HasPrefix(r.err.Holder, "d
 // classifyFailure returns why a round has no majority. The lock counts as busy only if the members that
 // failed could not have changed the result, or if a member is reserved: its holder had a majority.
 func (l *QuorumLock) classifyFailure(t tally, ownID string, early bool) (outcome, error) {
-	spare, busy := len(l.members)-l.need, len(t.busy)
+	spare := len(l.members) - l.need
+	busy := len(t.busy)
 	firstReserved := slices.IndexFunc(t.busy, busyReply.isReserved)
 	switch {
 	case len(t.permanent) > spare:

@@ -102,7 +102,8 @@ func (c *quorumCall) awaitTurn() (plan, bool) {
 				c.leaveQueue()
 				return plan{}, false
 			}
-			recheck, interval = nil, task.Backoff{Max: maxQuorumBackoff}.After(interval)
+			recheck = nil
+			interval = task.Backoff{Max: maxQuorumBackoff}.After(interval)
 		case <-elapsed:
 			return plan{}, false
 		case <-c.ctx.Done():
@@ -215,7 +216,8 @@ func (c *quorumCall) awaitGate(r *round, p plan) gateResult {
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 	checked := make(chan gateCheck, 1)
-	start, isBehind := time.Now(), false
+	start := time.Now()
+	isBehind := false
 	var skipUntil time.Time
 	for {
 		select {
@@ -236,7 +238,8 @@ func (c *quorumCall) awaitGate(r *round, p plan) gateResult {
 			if !waits {
 				return gateLeft
 			}
-			p.lastCheck, p.until = next.lastCheck, next.until
+			p.lastCheck = next.lastCheck
+			p.until = next.until
 			checkDue.Reset(time.Until(next.checkAt))
 			timeout.Reset(time.Until(earliest(p.until, leaveAt)))
 		case req := <-r.replies:

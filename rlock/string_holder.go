@@ -33,7 +33,8 @@ var stringsKind = func() *lock.Kind {
 		transfer: script.Load(lua, primary, guard, "lib_holder.lua", "transfer.lua"),
 		holders:  script.Load(lua, guard, "lib_holder.lua", "holders.lua"),
 	})
-	k.HeldQuery, k.SharesWithStrings = nil, true
+	k.HeldQuery = nil
+	k.SharesWithStrings = true
 	return k
 }()
 

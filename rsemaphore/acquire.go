@@ -143,7 +143,8 @@ func (a *acquisition) run(ctx context.Context, acquire, undo func() error) (perm
 		return nil, err
 	}
 	var trackers []*core.Tracker
-	isComplete, isReported := false, false
+	isComplete := false
+	isReported := false
 	defer func() {
 		if !isComplete || !isReported { // no permits, or a hook has called runtime.Goexit and nobody gets them
 			for _, p := range permits {
@@ -200,11 +201,13 @@ func (a *acquisition) acquireAll(ctx context.Context, request wait.Request) erro
 			undoErr = nil
 		}
 		if busy, ok := errors.AsType[*errs.NotAcquiredError](err); ok {
-			busy.Wanted, busy.Free = int64(a.wanted), busy.Free+int64(len(a.ids))
+			busy.Wanted = int64(a.wanted)
+			busy.Free += int64(len(a.ids))
 		} else if !script.Temporary(err) || ctx.Err() != nil {
 			return joinErrors(err, undoErr)
 		}
-		a.ids, request.Wait = nil, time.Until(deadline)
+		a.ids = nil
+		request.Wait = time.Until(deadline)
 		if !request.Blocking && request.Wait <= 0 {
 			return err
 		}
@@ -214,16 +217,20 @@ func (a *acquisition) acquireAll(ctx context.Context, request wait.Request) erro
 // acquireBatch acquires as many of the remaining permits as fit into one command.
 func (a *acquisition) acquireBatch(ctx context.Context, request wait.Request) error {
 	wanted := a.wanted - len(a.ids)
-	request.Wanted, request.Lease, request.Cost = int64(wanted), a.lease, wanted
+	request.Wanted = int64(wanted)
+	request.Lease = a.lease
+	request.Cost = wanted
 	if wanted > maxPerCommand {
 		request.Cost = wait.MaxCost // it must be alone in its operation; see permits_acquire.lua
 	}
-	request.What, request.Acquirer = opAcquire, permitAcquirer{a.sem}
+	request.What = opAcquire
+	request.Acquirer = permitAcquirer{a.sem}
 	grant, err := a.sem.obj.Acquire(ctx, object.Caller{Kind: HandleKind, Site: a.options.CallSite}, request)
 	if len(a.ids) == 0 {
 		a.sentAt = grant.SentAt
 	}
-	a.ids, a.askedUntil = append(a.ids, grant.IDs...), grant.ServerTime+a.lease.Milliseconds()
+	a.ids = append(a.ids, grant.IDs...)
+	a.askedUntil = grant.ServerTime + a.lease.Milliseconds()
 	return err
 }
 
@@ -256,7 +263,8 @@ func parsePermitsBusy(code int64) wait.Result {
 	const busyBase, freeLimit = 16, 1 << 14
 	out := wait.Outcome{TTL: -1, Unset: code == codeUnset}
 	if code -= busyBase; code >= 0 {
-		out.Free, out.TTL = code%freeLimit, max(-1, time.Duration(code/freeLimit-1)*time.Millisecond)
+		out.Free = code % freeLimit
+		out.TTL = max(-1, time.Duration(code/freeLimit-1)*time.Millisecond)
 	}
 	return wait.Result{Busy: out}
 }

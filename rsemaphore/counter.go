@@ -185,7 +185,8 @@ func (s counter) request(n int64, options hold.Options, blocking bool) wait.Requ
 	}
 	if s.defaultPermits != 0 {
 		// These waiters cannot queue behind the others, which never create a missing key.
-		r.Variant, r.Args = "default", strconv.FormatInt(s.defaultPermits, 10)
+		r.Variant = "default"
+		r.Args = strconv.FormatInt(s.defaultPermits, 10)
 		r.Clients.Variant = ":default"
 	}
 	if s.limit != 0 {

@@ -54,7 +54,8 @@ func (s *counter) setDefault(n int64) {
 // applyDefault wraps op in default.lua or permits_default.lua, if the semaphore has a default.
 func (s counter) applyDefault(op numbered.Operation) numbered.Operation {
 	if s.defaultPermits != 0 {
-		op.Verb, op.Args = "with_default", append([]any{s.defaultPermits, s.channel, op.Verb}, op.Args...)
+		op.Args = append([]any{s.defaultPermits, s.channel, op.Verb}, op.Args...)
+		op.Verb = "with_default"
 	}
 	return op
 }

@@ -67,7 +67,9 @@ func (e *Expirable) Resume(ctx context.Context, handle string, opts ...Option) (
 		finish := e.markReleasing(ctx, from) // the ID may be that of a permit this client holds
 		request := wait.Request{What: opResume, Class: wait.Class{Wanted: 1}, Wait: options.Wait, Acquirer: r}
 		grant, err := e.obj.Acquire(ctx, object.Caller{}, request)
-		a.ids, a.sentAt, storedExpiry = []id{r.to}, grant.SentAt, grant.Detail
+		a.ids = []id{r.to}
+		a.sentAt = grant.SentAt
+		storedExpiry = grant.Detail
 		a.askedUntil = grant.ServerTime + a.lease.Milliseconds()
 		if stored, err := strconv.ParseInt(storedExpiry, 10, 64); err == nil && stored < neverExpires { // it keeps a later expiry
 			a.askedUntil = max(a.askedUntil, stored)

@@ -71,7 +71,8 @@ func (r *registry) extending(grants []*grant) (extended []*grant, done []chan st
 	defer r.mu.Unlock()
 	for _, g := range grants {
 		if g.isFixed() && g.extensions.calls > 0 {
-			extended, done = append(extended, g), append(done, g.extensions.done)
+			extended = append(extended, g)
+			done = append(done, g.extensions.done)
 		}
 	}
 	return extended, done

@@ -117,7 +117,8 @@ func (s *Semaphore) acquire(ctx context.Context, n int64, opts []Option, blockin
 	}
 	finish := s.svc.BeginAcquire(s.subject(ctx, n))
 	request := s.request(n, options, blocking)
-	request.What, request.Acquirer = opAcquire, countAcquirer{s}
+	request.What = opAcquire
+	request.Acquirer = countAcquirer{s}
 	_, err := s.obj.Acquire(ctx, object.Caller{Kind: "semaphore", Site: hold.CallSiteAt(2)}, request)
 	if err == nil {
 		s.svc.Reports.CountPermits(s.obj.RedisKey(), n)
@@ -230,7 +231,8 @@ func (s *Semaphore) Available(ctx context.Context) (int64, error) {
 func (s *Semaphore) Drain(ctx context.Context) (int64, error) {
 	const what = "drain"
 	op := s.applyDefault(numbered.Operation{Verb: what})
-	op.Grants, op.OnUnreplicated = true, func(reply numbered.Reply) {
+	op.Grants = true
+	op.OnUnreplicated = func(reply numbered.Reply) {
 		undo := s.releaseOp(drained(reply), true)
 		undo.Undoes = reply.Unreplicated
 		s.obj.Undo(what, undo, func() {})

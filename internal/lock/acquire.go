@@ -66,7 +66,8 @@ func (e *entry) onGrantedLocked(now time.Time, c *command, sentAt time.Time, res
 		defer e.rejoinIfWaitingLocked(t.waiter)
 	}
 	if t := c.line.ticket; t != nil {
-		t.state, c.line.ticket = ticketGone, nil
+		t.state = ticketGone
+		c.line.ticket = nil
 	}
 	if !e.claim.owned {
 		holderID := c.args.HolderID
@@ -141,7 +142,8 @@ const maxStaleReplies = 3
 // isStaleReply reports whether so little of a granted lease remains that it should be requested again. Either the
 // reply was slow, or the server's clock has jumped ahead of this client's estimate.
 func (w *waiter) isStaleReply(now, sentAt time.Time, ttl time.Duration) bool {
-	requested, usable := w.req.lease, w.req.usableTTL(ttl)
+	requested := w.req.lease
+	usable := w.req.usableTTL(ttl)
 	shortened := usable < requested/4
 	expired := now.Sub(sentAt) >= usable-lease.Margin(usable)
 	worthRetrying := requested >= 10*lease.Margin(requested) && w.staleReplies < maxStaleReplies
@@ -150,7 +152,8 @@ func (w *waiter) isStaleReply(now, sentAt time.Time, ttl time.Duration) bool {
 
 // onBusyLocked handles an acquire that found the lock held by another client, or others ahead in its queue.
 func (e *entry) onBusyLocked(now time.Time, c *command, res result) {
-	w, l := c.waiter, c.line
+	w := c.waiter
+	l := c.line
 	e.active.contention.onBusy(now, l.id, res)
 	if c.tickets.attempt == nil {
 		e.claim.acquireBusy()
@@ -168,7 +171,9 @@ func (e *entry) onBusyLocked(now time.Time, c *command, res result) {
 		e.claim.shareUntil(time.Time{})
 	}
 
-	kind, interval, ttl := w.req.kind, e.svc.Waits.Poll, res.ttl
+	kind := w.req.kind
+	interval := e.svc.Waits.Poll
+	ttl := res.ttl
 	switch {
 	case l.id == lineFair: // see onFairBatchLocked
 		return
@@ -184,7 +189,8 @@ func (e *entry) onBusyLocked(now time.Time, c *command, res result) {
 		if res.clients.OfferEnds > 0 && ttl == 0 { // the lock is free, but offered to another client
 			ttl = -1
 		}
-		interval, ttl = l.contender.Await(now, c.args.name(), res.clients, ttl), -1
+		interval = l.contender.Await(now, c.args.name(), res.clients, ttl)
+		ttl = -1 // the interval allows for it
 		if res.isString {
 			interval = min(interval, stringPoll(res.clients.Place))
 		}
@@ -210,7 +216,8 @@ func (e *entry) onAcquireErrorLocked(now time.Time, c *command, reply script.Rep
 	if reply.MaybeRan || reply.PartiallyRan {
 		e.onAcquireUnconfirmedLocked(c, reply.SentAt)
 	}
-	w, err := c.waiter, e.wrapError("lock", reply.Err)
+	w := c.waiter
+	err := e.wrapError("lock", reply.Err)
 	// An unknown error reply, as from a proxy, is retried for the command timeout only.
 	persistent := errors.Is(err, errs.ErrDenied) && now.Sub(e.active.retry.failingSince) > e.svc.CommandTimeout
 	switch {

@@ -102,7 +102,8 @@ func (e *entry) blockingDueLocked(l *line) (at time.Time, ok bool) {
 
 // acquireCommandLocked makes an attempt for w, which has no ticket of its own, and for the rest of its line.
 func (e *entry) acquireCommandLocked(now time.Time, w *waiter) *command {
-	req, l := &w.req, w.line
+	req := &w.req
+	l := w.line
 	if req.isResume() && w.firstSeq == 0 {
 		w.firstSeq = e.table.seq.Load() + 1
 	}
@@ -126,7 +127,8 @@ func (e *entry) acquireCommandLocked(now time.Time, w *waiter) *command {
 	}
 	if l.ticket != nil {
 		c.tickets.join = []*ticket{l.ticket}
-		c.args.Ticket, c.args.HeartbeatTimeout = l.ticket.TicketArgs, req.kind.Queue.HeartbeatTimeout
+		c.args.Ticket = l.ticket.TicketArgs
+		c.args.HeartbeatTimeout = req.kind.Queue.HeartbeatTimeout
 	}
 	// While this client writes, Redis refuses its attempts. Their leases must not prevent a handoff.
 	isOnlyForTicket := l.ticket != nil && e.grants.live[Write] > 0

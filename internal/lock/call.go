@@ -115,7 +115,8 @@ func (e *entry) nest(g *grant, scope *owner.Scope) {
 	if g.isLive() {
 		e.grants.ensureIndex().enclosed.moveToEnd(g)
 	}
-	g.scope, g.seq = *scope, hold.NewID()
+	g.scope = *scope
+	g.seq = hold.NewID()
 }
 
 // PausePatience keeps the multi locks of this client from waiting for l while they hold other members, for d.

@@ -98,7 +98,8 @@ func (c *claim) acquired(now time.Time, req *request, holderID string, lease, sl
 // An owned claim stays owned, as when a reader of this client tries to write.
 func (c *claim) acquireBusy() {
 	if !c.owned {
-		c.cleanupUntil, c.maybeReleased = time.Time{}, false
+		c.cleanupUntil = time.Time{}
+		c.maybeReleased = false
 	}
 }
 
@@ -150,19 +151,28 @@ func (c *claim) expired(now time.Time, last *heldLease, clientLease time.Duratio
 
 // lost moves from owned to none: Redis reported that this client doesn't hold the lock. The claim becomes
 // uncertain instead if an earlier update is unconfirmed.
-func (c *claim) lost() { c.owned, c.renewedLease = false, nil }
+func (c *claim) lost() {
+	c.owned = false
+	c.renewedLease = nil
+}
 
 // transferTimedOut moves from owned to none or uncertain: a restore got no reply for a lease, and the key is
 // left to expire.
 func (c *claim) transferTimedOut() { c.owned = false }
 
 // clear moves from any state to none: the lock belongs to a handle now, or Close left it to expire.
-func (c *claim) clear() { c.owned, c.cleanupUntil = false, time.Time{} }
+func (c *claim) clear() {
+	c.owned = false
+	c.cleanupUntil = time.Time{}
+}
 
 // The remaining methods don't change the state.
 
 // prepareAcquire records the kind and holder ID of an acquire, which a later release needs.
-func (c *claim) prepareAcquire(kind *Kind, holderID string) { c.kind, c.holderID = kind, holderID }
+func (c *claim) prepareAcquire(kind *Kind, holderID string) {
+	c.kind = kind
+	c.holderID = holderID
+}
 
 // handedOff records the kind of the waiter that got the claim by a local handoff.
 func (c *claim) handedOff(kind *Kind) { c.kind = kind }
@@ -197,7 +207,10 @@ func (c *claim) setSynced(holds counts) {
 }
 
 // countsSent records the hold counts of a command that is about to be sent.
-func (c *claim) countsSent(holds counts) { c.sent, c.countsDueAt = holds, time.Time{} }
+func (c *claim) countsSent(holds counts) {
+	c.sent = holds
+	c.countsDueAt = time.Time{}
+}
 
 // deferCounts records the counts after a re-entry has begun or ended. It returns when they need an update, which is at the
 // latest at the given time, or the zero time if they need none.

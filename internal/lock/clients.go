@@ -44,7 +44,8 @@ func (e *entry) addCallerLocked(w *waiter) {
 
 // queueAttemptLocked makes c, an acquire of the exclusive line, use the queue if anybody waits.
 func (e *entry) queueAttemptLocked(now time.Time, c *command) {
-	l, mode := c.line, sched.Wait
+	l := c.line
+	mode := sched.Wait
 	usesQueue := l.blocking > 0 || l.contender.IsQueued()
 	if e.claim.owned || c.args.Channel == "" || !usesQueue {
 		return

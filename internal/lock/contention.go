@@ -26,7 +26,10 @@ type busyReply struct {
 	at       time.Time
 }
 
-func (c *contention) onGranted() { c.busyCount, c.writerAhead = 0, false }
+func (c *contention) onGranted() {
+	c.busyCount = 0
+	c.writerAhead = false
+}
 
 func (c *contention) onBusy(now time.Time, line lineID, res result) {
 	if line == lineReaders {

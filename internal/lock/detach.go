@@ -55,7 +55,8 @@ func (h *Hold) CheckDetach() error {
 
 // transferTo moves the hold to the holder ID of t, and returns the end of its minimum hold time.
 func (h *Hold) transferTo(t *transfer) (serverMillis, error) {
-	g, e := h.grant, h.grant.entry
+	g := h.grant
+	e := g.entry
 	e.lock()
 	now := time.Now()
 	e.expireLocked(now)

@@ -22,7 +22,8 @@ func (e *entry) warnSlowWaitersLocked(now time.Time) {
 	if e.active == nil {
 		return
 	}
-	toWarn, toWarnLater := &e.active.waiters.toWarn, &e.active.waiters.toWarnLater
+	toWarn := &e.active.waiters.toWarn
+	toWarnLater := &e.active.waiters.toWarnLater
 	for w := toWarn.first(); w != nil; w = toWarn.first() {
 		if at := w.req.start.Add(deadlockWarnAfter); now.Before(at) {
 			e.setTimerLocked(now, at)

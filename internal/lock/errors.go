@@ -78,7 +78,8 @@ func (e *entry) errBusyLocallyLocked(now time.Time, req *request) error {
 // errWaitEndedLocked returns the error of a canceled waiter. cancelErr is the error of its context or of Close, or
 // nil if its wait timed out. A failure of Redis is never reported as a busy lock.
 func (e *entry) errWaitEndedLocked(now time.Time, w *waiter, cancelErr error) error {
-	failure, contention := e.active.retry.lastErr, &e.active.contention
+	failure := e.active.retry.lastErr
+	contention := &e.active.contention
 	sawBusy := w.hasReply() && !contention.lastBusy.at.Before(w.req.start) // the reply may have been a grant
 	// The busy reply only adds detail to the text of cancelErr, so it may be older than this call.
 	if cancelErr != nil {

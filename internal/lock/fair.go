@@ -95,7 +95,8 @@ func (e *entry) fairCommandLocked(now time.Time, l *line) *command {
 	c := e.newAcquireLocked(now, w)
 	c.tickets = sent
 	c.args.HolderID = e.table.newHolderID(w.req.scope.Owner) // later than the IDs of the tickets
-	c.args.Ticket, c.args.HeartbeatTimeout = w.ticket.TicketArgs, w.req.kind.Queue.HeartbeatTimeout
+	c.args.Ticket = w.ticket.TicketArgs
+	c.args.HeartbeatTimeout = w.req.kind.Queue.HeartbeatTimeout
 	c.args.Batch = TicketBatch{
 		Remove:  ticketArgs(sent.remove),
 		Refresh: ticketArgs(sent.refresh),
@@ -108,7 +109,9 @@ func (e *entry) fairCommandLocked(now time.Time, l *line) *command {
 
 // fairBatchLocked chooses the tickets of an attempt for the first waiter of l.
 func (e *entry) fairBatchLocked(now time.Time, l *line) sentTickets {
-	q, first, last := e.active.fair, l.First(), l.Last()
+	q := e.active.fair
+	first := l.First()
+	last := l.Last()
 	sent := sentTickets{attempt: first.ticket, remove: firstBatch(e.active.tickets.withAcquire)}
 
 	if len(q.toRefresh) == 0 && !now.Before(q.heartbeatAt) {
@@ -149,7 +152,9 @@ func (e *entry) fairBatchLocked(now time.Time, l *line) sentTickets {
 
 // onFairBatchLocked handles the part of a reply that concerns the tickets. The script has applied the whole batch.
 func (e *entry) onFairBatchLocked(now time.Time, c *command, res result) {
-	l, q, sent := c.line, e.active.fair, c.tickets
+	l := c.line
+	q := e.active.fair
+	sent := c.tickets
 	e.active.tickets.withAcquire = e.active.tickets.withAcquire[len(sent.remove):]
 	q.toRefresh = q.toRefresh[len(sent.refresh):]
 	for _, t := range sent.remove {

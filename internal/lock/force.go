@@ -135,7 +135,8 @@ func (l *Lock) Mutate(ctx context.Context, op string, build DirectCall) (bool, e
 // sendDirect sends a command and retries it for the command timeout. All its duplicates share one deadline,
 // so none runs after the call has timed out.
 func (l *Lock) sendDirect(ctx context.Context, build DirectCall) script.Reply {
-	runner, key := l.svc.Runner, l.obj.RedisKey()
+	runner := l.svc.Runner
+	key := l.obj.RedisKey()
 	deadline := time.Now().Add(l.svc.CommandTimeout)
 	for {
 		sentAt := time.Now()

@@ -37,11 +37,13 @@ func (s *grantSet) ensureIndex() *grantIndex {
 
 // add adds a new grant.
 func (s *grantSet) add(g *grant) {
-	g.seq, g.root = hold.NewID(), g
+	g.seq = hold.NewID()
+	g.root = g
 	g.chain, g.chainEpoch = s.chainCounts(g.parent), s.epoch
 	g.chain[g.kind.Mode]++
 	if g.parent != nil {
-		g.root, g.parent.isParent = g.parent.root, true
+		g.root = g.parent.root
+		g.parent.isParent = true
 	}
 	s.push(g)
 	s.live[g.kind.Mode]++

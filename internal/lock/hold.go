@@ -60,7 +60,8 @@ func (h *Hold) Token() int64 { return h.grant.token }
 
 // ExpiresAt implements hold.Impl.
 func (h *Hold) ExpiresAt() time.Time {
-	g, e := h.grant, h.grant.entry
+	g := h.grant
+	e := g.entry
 	e.lock()
 	defer e.unlock()
 	if !g.isLive() {
@@ -71,7 +72,8 @@ func (h *Hold) ExpiresAt() time.Time {
 
 // EndedError implements hold.Impl.
 func (h *Hold) EndedError() error {
-	g, e := h.grant, h.grant.entry
+	g := h.grant
+	e := g.entry
 	e.lock()
 	defer e.unlock()
 	now := time.Now()
@@ -84,7 +86,8 @@ func (h *Hold) EndedError() error {
 
 // Context implements hold.Impl.
 func (h *Hold) Context() context.Context {
-	if g, e := h.grant, h.grant.entry; !g.lease.isRenewed() && !h.isWatched.Swap(true) {
+	if g := h.grant; !g.lease.isRenewed() && !h.isWatched.Swap(true) {
+		e := g.entry
 		e.lock()
 		if g.isLive() {
 			e.watchLocked(time.Now(), g.lease)
@@ -97,7 +100,8 @@ func (h *Hold) Context() context.Context {
 // InnerContext implements hold.Impl.
 func (h *Hold) InnerContext() context.Context {
 	h.once.Do(func() {
-		g, e := h.grant, h.grant.entry
+		g := h.grant
+		e := g.entry
 		scope := &owner.Scope{Holds: []owner.Hold{g}}
 		h.ctx = lease.NewContext(h.parent, "Hold", e.name, scope, h, h.checkEnded)
 		h.ctx.Hooked = len(e.svc.Instruments) > 0
@@ -114,7 +118,8 @@ func (h *Hold) InnerContext() context.Context {
 // checkEnded returns why the hold has ended, or nil. The hold's context calls it from Err: a timer may be late,
 // or another goroutine may have ended the grant without having canceled the context yet.
 func (h *Hold) checkEnded() error {
-	g, e := h.grant, h.grant.entry
+	g := h.grant
+	e := g.entry
 	if now := time.Now(); !g.maxHold().Passed(now) && !g.ended.Load() && !g.lease.Ended(now) {
 		return nil
 	}
@@ -130,7 +135,8 @@ func (h *Hold) checkEnded() error {
 
 // Extend implements hold.Impl.
 func (h *Hold) Extend(ctx context.Context, d time.Duration) error {
-	g, e := h.grant, h.grant.entry
+	g := h.grant
+	e := g.entry
 	canceled := isCanceled(ctx)
 	e.lock()
 	e.armLeakChecksLocked() // a hold that is extended often is never renewed
@@ -151,7 +157,8 @@ func (h *Hold) Extend(ctx context.Context, d time.Duration) error {
 
 // ReserveFor implements hold.Impl.
 func (h *Hold) ReserveFor(d time.Duration) error {
-	g, e := h.grant, h.grant.entry
+	g := h.grant
+	e := g.entry
 	e.lock()
 	defer e.unlock()
 	now := time.Now()
@@ -239,7 +246,8 @@ func (e *entry) releaseAndUnlock(ctx context.Context, now time.Time, g *grant, c
 // releaseOverdueAndUnlock ends the safety margin of an overdue grant, whose holder has stopped. It waits for the
 // release, because the process may exit next and the key has most of its lease left.
 func (e *entry) releaseOverdueAndUnlock(ctx context.Context, now time.Time, g *grant, canceled bool) error {
-	ended, op := g.endedError(now), e.addOpLocked(newReleaseOp(g))
+	ended := g.endedError(now)
+	op := e.addOpLocked(newReleaseOp(g))
 	e.endMarginLocked(now, g)
 	e.unlock()
 	if err := e.waitForOp(ctx, op, "unlock", canceled); err != nil {
@@ -264,7 +272,8 @@ func (e *entry) waitForOp(ctx context.Context, op *pendingOp, opName string, can
 	if canceled {
 		grace, stop := e.svc.Runner.Grace()
 		defer stop()
-		ctxDone, graceOver = nil, grace.Done()
+		ctxDone = nil
+		graceOver = grace.Done()
 	}
 	for {
 		select {

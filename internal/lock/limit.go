@@ -92,7 +92,8 @@ func (e *entry) withReentriesLocked(outer *grant) []*grant {
 	isFound := map[*grant]bool{outer: true}
 	for g := range e.grants.all() {
 		if isFound[g.parent.nearestLive()] {
-			found, isFound[g] = append(found, g), true
+			found = append(found, g)
+			isFound[g] = true
 		}
 	}
 	return found

@@ -113,7 +113,8 @@ func (e *entry) refreshLinesLocked() {
 		if l.blocking == 0 {
 			l.listener.Stop()
 			e.active.tickets.leave(l.ticket)
-			l.listener, l.ticket = nil, nil
+			l.listener = nil
+			l.ticket = nil
 		}
 		if l.blocking == 0 && l.contender != nil {
 			l.contender.Close()

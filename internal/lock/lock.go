@@ -82,9 +82,11 @@ func (l *Lock) newRequest(ctx context.Context, site hold.CallSite, opts []hold.O
 	if !o.Inner { // otherwise the call around it has checked them
 		l.svc.Setup.CheckOptions(&o)
 	}
-	scope, now := owner.ScopeOf(ctx), time.Now()
+	scope := owner.ScopeOf(ctx)
+	now := time.Now()
 	work := wait.WorkOf(ctx, now, o.Wait)
-	work.Until, work.Continues = earliest(work.Until, o.CallEnd), o.Continues
+	work.Until = earliest(work.Until, o.CallEnd)
+	work.Continues = o.Continues
 	return request{
 		kind:            l.kind,
 		scope:           *scope,

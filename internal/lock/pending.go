@@ -262,7 +262,8 @@ func (e *entry) rollBackReentryLocked(op *pendingOp, cause error) {
 	e.endGrantLocked(op.grant, cause)
 	e.stopLeaseIfUnusedLocked(op.grant.lease)
 	e.moveWaiterLocked(op.waiter, waiterUndoing)
-	op.kind, op.errAfterRollback = opRollback, e.wrapError("lock", cause)
+	op.kind = opRollback
+	op.errAfterRollback = e.wrapError("lock", cause)
 }
 
 // onReleaseReplyLocked handles the outcome of a release.

@@ -22,7 +22,8 @@ func (e *entry) canGrantLocked(scope *owner.Scope, mode Mode) (parent *grant, gr
 		return nil, true, nil
 	}
 	parent = e.liveEnclosingLocked(scope)
-	own, all := e.grants.chainCounts(parent), e.holdsLocked()
+	own := e.grants.chainCounts(parent)
+	all := e.holdsLocked()
 	switch {
 	case mode == Read:
 		return parent, own[Write] == all[Write], nil
@@ -136,7 +137,8 @@ func (e *entry) latestWithinLocked(scope *owner.Scope, mode Mode) (found *grant)
 	if grants := e.grants.ofOwner(scope.Owner); grants != nil {
 		for g := range grants.backward() {
 			if g.isReleasable(mode) {
-				found, after = g, g.seq
+				found = g
+				after = g.seq
 				break
 			}
 		}

@@ -25,7 +25,8 @@ func (e *entry) handleReplyLocked(now time.Time, c *command, reply script.Reply,
 			return // the next command has a better clock estimate and a larger sequence number
 		}
 	case reply.ShouldRetry():
-		level, cause := e.active.retry.onNoReply(now, reply), reply.Err
+		level := e.active.retry.onNoReply(now, reply)
+		cause := reply.Err
 		e.afterUnlockLocked(func() {
 			e.svc.Log.Log(context.Background(), level, "holdfast: no reply, retrying", "name", e.name, "cause", cause)
 		})

@@ -119,7 +119,8 @@ func (e *entry) onDequeueReplyLocked(c *command, reply script.Reply) {
 	cleanup := &e.active.tickets
 	cleanup.toDequeue = cleanup.toDequeue[len(c.tickets.remove):]
 	for _, t := range c.tickets.remove {
-		t.state, t.maybeGranted = ticketGone, false
+		t.state = ticketGone
+		t.maybeGranted = false
 		if err := t.errAfterDequeue; err != nil {
 			t.errAfterDequeue = nil
 			e.finishWaiterLocked(t.waiter, nil, err)
@@ -176,7 +177,8 @@ func (c *ticketCleanup) markMaybeGranted(t *ticket) {
 
 // dequeueAll is called when no attempt will come that could remove tickets.
 func (c *ticketCleanup) dequeueAll() {
-	c.toDequeue, c.withAcquire = append(c.toDequeue, c.withAcquire...), nil
+	c.toDequeue = append(c.toDequeue, c.withAcquire...)
+	c.withAcquire = nil
 }
 
 // trackDelayedAcquire records that an attempt may still create t until the given time.
@@ -195,7 +197,8 @@ func (c *ticketCleanup) trackDelayedAcquire(t *ticket, until time.Time) {
 // A client that is closing doesn't wait for that.
 func (c *ticketCleanup) dequeueReappeared(now time.Time, closing bool) {
 	if closing {
-		c.mayReappear, c.recheckAt = nil, time.Time{}
+		c.mayReappear = nil
+		c.recheckAt = time.Time{}
 	}
 	if now.Before(c.recheckAt) {
 		return

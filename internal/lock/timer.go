@@ -50,7 +50,8 @@ func (e *entry) scheduleClosedCheckLocked(now time.Time) {
 	if e.waiterCountLocked() == 0 {
 		return
 	}
-	head, poll := e.active.waiters.anyWaiter(), e.svc.Waits.Poll
+	head := e.active.waiters.anyWaiter()
+	poll := e.svc.Waits.Poll
 	if at := latest(e.active.closedCheckAt, head.req.start).Add(poll); now.Before(at) {
 		e.setTimerLocked(now, at)
 		return

@@ -68,7 +68,8 @@ func (e *entry) checkDetachLocked(now time.Time, g *grant) error {
 
 // beginDetachLocked starts to move g to the holder ID of t.
 func (e *entry) beginDetachLocked(g *grant, t *transfer) {
-	t.grant, t.done = g, make(chan error, 1)
+	t.grant = g
+	t.done = make(chan error, 1)
 	e.transfer = t
 	e.wakeSenderLocked()
 }
@@ -110,9 +111,11 @@ func (e *entry) transferCommandLocked(now time.Time) *command {
 	// A detached grant may have another mode than the claim's first one. A restore has no grant to count.
 	restoresRead := args.Writes == 0 && kind.Mode == Read
 	if args.Reads == 1 || restoresRead {
-		args.Reads, args.ReadLease = 1, args.Lease
+		args.Reads = 1
+		args.ReadLease = args.Lease
 	} else {
-		args.Writes, args.WriteLease = 1, args.Lease
+		args.Writes = 1
+		args.WriteLease = args.Lease
 	}
 	e.claim.leaseRequested(args.Lease)
 	return &command{kind: cmdTransfer, grantsLease: e.transfer.isNewHandle, build: kind.Transfer, args: args}

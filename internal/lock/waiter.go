@@ -96,7 +96,8 @@ func (e *entry) enqueueLocked(now time.Time, req *request) *waiter {
 	}
 	w := &waiter{Caller: sched.Caller{Deadline: req.deadline}, req: *req, line: l, mode: waitTryOnce, firstAttempt: e.active.attempts + 1, done: make(chan struct{})}
 	if req.blocks {
-		w.mode, w.blocker = waitBlocking, e.blockerForLocked(req)
+		w.mode = waitBlocking
+		w.blocker = e.blockerForLocked(req)
 	}
 	e.listWaiterLocked(w)
 	if e.grants.len()+e.waiterCountLocked() > 1 {
@@ -139,7 +140,8 @@ func (e *entry) finishWaiterLocked(w *waiter, g *grant, err error) {
 		return
 	}
 	e.moveWaiterLocked(w, waiterDone)
-	w.grant, w.err = g, e.markNewDenialLocked(err)
+	w.grant = g
+	w.err = e.markNewDenialLocked(err)
 	close(w.done)
 }
 

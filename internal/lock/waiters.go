@@ -68,7 +68,8 @@ func (s *waiterSet) anyWaiter() *waiter {
 
 // listWaiterLocked puts w at the end of its line.
 func (e *entry) listWaiterLocked(w *waiter) {
-	s, l := &e.active.waiters, w.line
+	s := &e.active.waiters
+	l := w.line
 	w.state = waiterWaiting
 	s.len++
 	if w.req.blocks {

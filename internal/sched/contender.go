@@ -64,7 +64,8 @@ func (c *Contender) Attempt(now time.Time, name Name, mode Mode, demand int64) R
 	_, life := s.pace(name)
 	r := s.Request(name, mode)
 	r.demand = demand
-	r.useful, r.expires = min(c.usefulUntil.Sub(now), life), min(c.waitsUntil.Sub(now), life)
+	r.useful = min(c.usefulUntil.Sub(now), life)
+	r.expires = min(c.waitsUntil.Sub(now), life)
 	r.own = c.own.IsConfirmed() && s.CountsSubscribers()
 	if c.sentUntil.After(now) { // else the ticket may have been passed over, or have expired
 		r.arrival = c.recovery.arrival
@@ -72,7 +73,8 @@ func (c *Contender) Attempt(now time.Time, name Name, mode Mode, demand int64) R
 	if c.recovery.restores > 0 { // see refresh in queue.lua
 		r.own, r.shared = false, false
 	}
-	c.name, c.sentUntil = name, c.usefulUntil
+	c.name = name
+	c.sentUntil = c.usefulUntil
 	return r
 }
 
@@ -94,7 +96,8 @@ func (s *Scheduler) pace(name Name) (poll, life time.Duration) {
 // Leave returns the arguments of a command that removes the ticket. It must be sent if the ticket is queued when
 // its last caller has left, so that the next client becomes the front.
 func (c *Contender) Leave(name Name) Request {
-	c.place, c.recovery = Unqueued, recovery{}
+	c.place = Unqueued
+	c.recovery = recovery{}
 	return c.scheduler.Request(name, Leave)
 }
 
@@ -108,7 +111,8 @@ func (c *Contender) OnReply(status Status) {
 // long to wait for a message before the next attempt. ttl is when the name becomes available without a release, or
 // negative if that isn't known.
 func (c *Contender) Await(now time.Time, name Name, status Status, ttl time.Duration) time.Duration {
-	s, previous := c.scheduler, c.repliedAt
+	s := c.scheduler
+	previous := c.repliedAt
 	c.repliedAt = now
 	if status.OfferEnds > 0 && (ttl < 0 || status.OfferEnds < ttl) {
 		ttl = status.OfferEnds
@@ -144,7 +148,8 @@ func (c *Contender) Await(now time.Time, name Name, status Status, ttl time.Dura
 // front delays that, because it would cost three commands for each grant. The client's own channel is for offers, and
 // for moving up. The front of a limiter needs it for permits that are given back, unless its own are due soon.
 func (c *Contender) subscribe(now time.Time, name Name, status Status, ttl time.Duration) {
-	s, startAt := c.scheduler, now.Add(status.ListenIn)
+	s := c.scheduler
+	startAt := now.Add(status.ListenIn)
 	isDelayed := c.shared != nil && c.shared.startAt.After(now)
 	if c.place > Front || isDelayed {
 		c.shared.Stop()

@@ -82,7 +82,8 @@ func (s *slots[T]) find(slot, direction int, size int64) (none T) {
 	if slot < 0 || slot >= s.used {
 		return none
 	}
-	leaves, far := len(s.nodes)/2, (1+direction)/2 // far is the child that the search reaches last
+	leaves := len(s.nodes) / 2
+	far := (1 + direction) / 2 // far is the child that the search reaches last
 	i := leaves + slot
 	for ; s.nodes[i].size > size; i += direction { // the next subtree
 		for i > 1 && i%2 == far {

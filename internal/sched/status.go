@@ -56,13 +56,15 @@ func ParseStatus(text string) Status {
 			if err != nil {
 				return Status{}
 			}
-			field, arrival = place, value
+			field = place
+			arrival = value
 		}
 		value, err := strconv.ParseInt(field, 10, 32)
 		if err != nil {
 			return Status{}
 		}
-		n[i], text = value, rest
+		n[i] = value
+		text = rest
 	}
 	const ms = time.Millisecond
 	return Status{Place(n[0]), arrival, time.Duration(n[1]) * ms, time.Duration(n[2]) * ms, time.Duration(n[3]) * ms, time.Duration(n[4]) * ms}

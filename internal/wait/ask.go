@@ -27,7 +27,8 @@ func (a *ask) build(limit int) []numbered.Operation {
 	a.choose(limit - 1)
 	ops := make([]numbered.Operation, len(a.attempts), len(a.attempts)+1)
 	for i, at := range a.attempts {
-		at.Count, at.Follows = len(at.waiters), i > 0 && a.queue.order == Strict
+		at.Count = len(at.waiters)
+		at.Follows = i > 0 && a.queue.order == Strict
 		ops[i] = at.waiters[0].Acquirer.Acquire(at)
 		ops[i].Grants = true
 	}
@@ -50,8 +51,10 @@ func (a *ask) choose(limit int) {
 		q.yields = false
 		return
 	}
-	q.due, q.askedSeq = false, q.lastSeq
-	now, waitingLimit := time.Now(), limit
+	q.due = false
+	q.askedSeq = q.lastSeq
+	now := time.Now()
+	waitingLimit := limit
 	smallest, smallestPassed := q.line.Smallest()
 	if q.order == FirstFit && smallestPassed < smallest {
 		waitingLimit = (limit + 1) / 2
@@ -105,7 +108,8 @@ func (a *ask) addLocked(waiters iter.Seq[*waiter], limit int) (complete bool) {
 			at = &Attempt{Class: w.Class}
 			a.attempts = append(a.attempts, at)
 		}
-		at.waiters, w.askedIn = append(at.waiters, w), a
+		at.waiters = append(at.waiters, w)
+		w.askedIn = a
 		budget -= w.cost()
 	}
 	return true

@@ -86,15 +86,20 @@ func (*ForeignKeyError) Error() string { return "the key holds another kind of v
 
 // decode returns the result of the attempt.
 func (a *Attempt) decode(reply numbered.Reply) Result {
-	w, unusable := a.waiters[0], 0
-	a.Detail, a.unreplicated, a.serverTime = reply.Detail, reply.Unreplicated, reply.ServerTime
+	w := a.waiters[0]
+	unusable := 0
+	a.Detail = reply.Detail
+	a.unreplicated = reply.Unreplicated
+	a.serverTime = reply.ServerTime
 	switch {
 	case reply.Retry:
 		return Result{Retry: true}
 	case reply.Unreplicated > 0:
-		reply.MaybeRan, unusable = false, reply.Granted(a.Count)
+		reply.MaybeRan = false
+		unusable = reply.Granted(a.Count)
 	case reply.MaybeRan && a.IDs != nil:
-		reply.MaybeRan, unusable = false, a.Count
+		reply.MaybeRan = false
+		unusable = a.Count
 	case reply.MaybeRan:
 		w.queue.loop.Log.Error("holdfast: nobody knows whether an acquisition that was left was granted: what it took is missing",
 			"request", w.What, "name", w.Name, "cause", reply.Err)

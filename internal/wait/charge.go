@@ -37,7 +37,8 @@ func (q *queue) blocksOthersLocked() bool {
 
 // failLateChargesLocked ends the charges whose deadline is before the refused request is due.
 func (q *queue) failLateChargesLocked(now time.Time) {
-	due, first := q.last.dueAt(), q.line.Any()
+	due := q.last.dueAt()
+	first := q.line.Any()
 	if first == nil || !first.IsCharge {
 		return
 	}

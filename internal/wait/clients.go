@@ -38,8 +38,14 @@ func (q *queue) clientsRequestLocked(now time.Time) sched.Request {
 
 // withClients returns the operations of an ask, such that they use the queue of clients.
 func withClients(ops []numbered.Operation, r *sched.Request) []numbered.Operation {
-	args, first := r.Append(), &ops[0]
-	first.Verb, first.Args = "queued", append(append(append(make([]any, 0, len(args)+1+len(first.Args)), args...), first.Verb), first.Args...)
+	args := r.Append()
+	first := &ops[0]
+	wrapped := make([]any, 0, len(args)+1+len(first.Args))
+	wrapped = append(wrapped, args...)
+	wrapped = append(wrapped, first.Verb)
+	wrapped = append(wrapped, first.Args...)
+	first.Verb = "queued"
+	first.Args = wrapped
 	return append(ops, numbered.Operation{Verb: "settle", Args: args})
 }
 

@@ -45,7 +45,8 @@ func (l *Loop) Enqueue(ctx context.Context, r Request) (Grant, error) {
 	}
 	start := time.Now()
 	w := &waiter{Request: r, ctxDone: ctx.Done(), done: make(chan struct{})}
-	w.Deadline, w.Size = sched.DeadlineOf(ctx, start, time.Time{}), r.Wanted
+	w.Deadline = sched.DeadlineOf(ctx, start, time.Time{})
+	w.Size = r.Wanted
 	if !r.Blocking {
 		w.waitEnd = start.Add(max(r.Wait, 0))
 	}
@@ -103,7 +104,8 @@ func (l *Loop) join(w *waiter, work throttle.Work) {
 	q := l.queueLocked(&w.Request)
 	q.lastSeq++
 	q.work.Add(work)
-	w.queue, w.seq = q, q.lastSeq
+	w.queue = q
+	w.seq = q.lastSeq
 	q.line.Join(w)
 	q.demand += min(w.Wanted, maxDemand)
 	if w.isSingleAttempt() {

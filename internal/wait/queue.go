@@ -139,7 +139,8 @@ func (q *queue) advanceLocked() {
 	}
 	if q.due || (q.last.err == nil && q.mayFitLocked()) {
 		a := &ask{queue: q}
-		q.state, q.submittedAt = submitted, time.Now()
+		q.state = submitted
+		q.submittedAt = time.Now()
 		// Submit fails only after Loop.Closed has ended all waits.
 		q.sender.Submit(numbered.Batch{Work: q.newWork, Build: a.build, OnReplies: a.decode, OnStuck: q.failAll})
 	}

@@ -31,12 +31,17 @@ func (v *verdict) isBlocked() bool { return v.refused > 0 }
 
 // refuse records that an attempt was busy.
 func (v *verdict) refuse(at *Attempt) {
-	size, ttl := at.Wanted, at.result.Busy.TTL
+	size := at.Wanted
+	ttl := at.result.Busy.TTL
 	if !v.isBlocked() {
-		v.bySize, v.class, v.sentAt, v.ttl = make(map[int64]Outcome), at.Class, at.sentAt, ttl
+		v.bySize = make(map[int64]Outcome)
+		v.class = at.Class
+		v.sentAt = at.sentAt
+		v.ttl = ttl
 	}
 	if !v.isBlocked() || size <= v.refused {
-		v.refused, v.busy = size, at.result.Busy
+		v.refused = size
+		v.busy = at.result.Busy
 	}
 	if v.ttl < 0 || (ttl >= 0 && ttl < v.ttl) {
 		v.ttl = ttl
@@ -59,7 +64,8 @@ func (v *verdict) busyError(w *waiter) error {
 
 // decode interprets the replies. The last result to arrive finishes the ask.
 func (a *ask) decode(replies []numbered.Reply) {
-	q, n := a.queue, len(a.attempts)
+	q := a.queue
+	n := len(a.attempts)
 	if n == 0 {
 		q.skip()
 	}
@@ -67,7 +73,8 @@ func (a *ask) decode(replies []numbered.Reply) {
 		a.status = new(q.loop.followUp(q.sender, q.name, replies[n]))
 	}
 	for i, at := range a.attempts {
-		at.sentAt, at.result = replies[i].SentAt, at.decode(replies[i])
+		at.sentAt = replies[i].SentAt
+		at.result = at.decode(replies[i])
 		switch unusable := at.result.Unusable; {
 		case unusable == 0:
 			a.onResult()
@@ -104,7 +111,8 @@ func (a *ask) record() (undos []func()) {
 	if a.undecoded > 0 {
 		return nil
 	}
-	now, status := time.Now(), sched.Status{}
+	now := time.Now()
+	status := sched.Status{}
 	if a.status != nil {
 		status = *a.status
 		q.contender.OnReply(status)

@@ -59,7 +59,8 @@ func (l *Loop) Acquire(ctx context.Context, s Spec) error {
 		return c.finalError()
 	}
 	if !s.Blocking {
-		c.deadline, c.timeout = time.Now().Add(s.Wait), time.After(s.Wait)
+		c.deadline = time.Now().Add(s.Wait)
+		c.timeout = time.After(s.Wait)
 	}
 	if done, err := c.attempt(); done {
 		return err
@@ -114,7 +115,8 @@ func (c *caller) attempt() (done bool, err error) {
 
 // try calls Spec.Try with the remaining time, and stores the result.
 func (c *caller) try() {
-	ctx, deadline := c.ctx, c.deadline
+	ctx := c.ctx
+	deadline := c.deadline
 	if !deadline.IsZero() {
 		deadline = time.Now().Add(max(time.Until(deadline), c.minAttemptTime, c.loop.LaterAttemptTime()))
 		var cancel context.CancelFunc
