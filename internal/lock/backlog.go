@@ -46,11 +46,11 @@ func (e *entry) newHandoffLocked(now time.Time, w *waiter) *command {
 // release, which completes the pending operations.
 func (e *entry) onHandoffReplyLocked(now time.Time, c *command, reply script.Reply, res result) {
 	switch {
-	case script.IsWrongType(reply.Err), reply.Err == nil && res.code == codeNotHeld:
+	case reply.Err == nil && res.code == codeOK:
+		e.onHandoffConfirmedLocked(now, c, reply.SentAt, res)
+	case reply.Err == nil, script.IsWrongType(reply.Err): // the key is missing, or has another type
 		e.completeReleasesLocked(now, c.ops, false)
 		e.onKeyMissingLocked(now)
-	case reply.Err == nil:
-		e.onHandoffConfirmedLocked(now, c, reply.SentAt, res)
 	}
 }
 
