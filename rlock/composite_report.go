@@ -12,18 +12,20 @@ import (
 
 // reportRetry lets the call of a multi lock be logged as a slow wait since start, until end is called. The wait of a member
 // lasts for only one round, so it may never be slow. The last round has failed at m with err.
-func (c *compositeCall) reportRetry(start time.Time, m *member, err error) (end func()) {
-	core := m.core()
-	if core == nil {
-		return func() {}
-	}
+func (l *MultiLock) reportRetry(c *compositeCall, start time.Time, m *member, err error) (end func()) {
 	w := report.LocalWait{
-		LocalItem:   report.LocalItem{Name: core.Name(), Key: m.site.Key, Kind: m.site.Kind, Since: start, Site: c.opts.CallSite},
+		LocalItem:   report.LocalItem{Name: m.lock.Name(), Key: m.site.Key, Kind: m.site.Kind, Since: start, Site: c.opts.CallSite},
 		Blocker:     errs.HolderIn(err),
 		Unpublished: true,
-		LastError:   core.LastError,
 	}
-	return core.Object().Svc.Reports.BeginWait(c.ctx, w)
+	if core := m.core(); core != nil {
+		w.LastError = core.LastError
+		return core.Object().Svc.Reports.BeginWait(c.ctx, w)
+	}
+	if clients := l.clients(); len(clients) > 0 { // m is a composite or a custom Locker
+		return clients[0].Reports.BeginWait(c.ctx, w)
+	}
+	return func() {}
 }
 
 // reportWait makes a call that waits visible in the reports of each member's client, until end is called.

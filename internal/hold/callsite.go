@@ -7,6 +7,7 @@ import (
 	"path"
 	"runtime"
 	"slices"
+	"sync"
 )
 
 // CallSite is the line of user code that requested a lock. It is resolved to a file and line only when printed.
@@ -35,8 +36,19 @@ func (c CallSite) AddTo(opts []Option) []Option {
 	return append(slices.Clip(opts), func(o *Options) { o.CallSite = cmp.Or(o.CallSite, c) })
 }
 
+// resolved maps each CallSite to its text, which is needed even to suppress a log record.
+var resolved sync.Map
+
 // String returns the directory, file and line.
 func (c CallSite) String() string {
+	text, ok := resolved.Load(c)
+	if !ok {
+		text, _ = resolved.LoadOrStore(c, c.resolve())
+	}
+	return text.(string)
+}
+
+func (c CallSite) resolve() string {
 	f, _ := runtime.CallersFrames([]uintptr{uintptr(c)}).Next()
 	if f.Function == "" || f.Function == "runtime.goexit" { // as in: go lock.Do(…)
 		return "an unknown location"

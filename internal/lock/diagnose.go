@@ -84,20 +84,28 @@ func (e *entry) warnSelfDeadlockLocked(w *waiter, blocker hold.CallSite) {
 	if req.role == hold.Standing { // a candidate or a job is meant to wait for its rivals
 		return
 	}
-	w.isWarnedOf = true
 	inside := e.liveEnclosingLocked(&req.scope)
 	waits := req.callSite
+	if inside == nil {
+		w.isWarnedOf = true
+		e.afterUnlockLocked(func() {
+			e.svc.WarnAboutCode(waits, anotherHoldMessage, "name", e.name, "held", blocker, "waits", waits)
+		})
+		return
+	}
+	// A harmless wait of a second may have used up this line's warning. The call then needs the record of a slow wait.
+	w.isWarnedOf = e.svc.Repeats.IsDue(itselfMessage, waits.String())
 	e.afterUnlockLocked(func() {
-		if inside != nil {
-			e.svc.WarnAboutCode(waits, "holdfast: waiting for itself? this call's context derives from an earlier hold of the lock, not from the latest one: "+
-				"if the call is nested in the latest hold, use that hold's Context(); ignore this if goroutines are taking turns inside the earlier hold",
-				"name", e.name, "inside", inside.callSite, "held", blocker, "waits", waits)
-			return
-		}
-		e.svc.WarnAboutCode(waits, "holdfast: waiting for another hold of this process: if that holder waits for this call, pass the call its Hold.Context(); "+
-			"ignore this if the holder is another request that is only slow", "name", e.name, "held", blocker, "waits", waits)
+		e.svc.WarnAboutCode(waits, itselfMessage, "name", e.name, "inside", inside.callSite, "held", blocker, "waits", waits)
 	})
 }
+
+const (
+	anotherHoldMessage = "holdfast: waiting for another hold of this process: if that holder waits for this call, pass the call its Hold.Context(); " +
+		"ignore this if the holder is another request that is only slow"
+	itselfMessage = "holdfast: waiting for itself? this call's context derives from an earlier hold of the lock, not from the latest one: " +
+		"if the call is nested in the latest hold, use that hold's Context(); ignore this if goroutines are taking turns inside the earlier hold"
+)
 
 // HeldByThisProcess is the note of a busy error that a hold of the caller's own client has caused.
 const HeldByThisProcess = "this process holds the lock: if this call is nested in that hold, it needs the hold's Context()"

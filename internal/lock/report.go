@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/report"
+	"github.com/holdfast-go/holdfast/internal/slip"
 )
 
 var (
@@ -34,7 +35,8 @@ func (e *entry) reportWaits(s *report.Snapshot) {
 	}
 	waiters := e.active.waiters.list()
 	for _, w := range waiters {
-		if w.isWarnedOf && e.lastingBlockerLocked(w) != nil {
+		isWarningRecent := w.isWarnedOf && s.Now.Sub(w.req.start) < slip.RepeatInterval
+		if isWarningRecent && e.lastingBlockerLocked(w) != nil {
 			s.Explain(e.id.key, w.req.callSite)
 		}
 		isStuckTry := !w.req.blocks && s.Now.Sub(w.req.start) >= report.Stuck // as with a long command timeout

@@ -24,8 +24,14 @@ func (r *Reporter) CountPermits(key string, n int64) {
 		delete(p.byKey, key)
 		return
 	}
-	if p.byKey == nil || len(p.byKey) >= maxCountedNames {
+	if p.byKey == nil {
 		p.byKey = make(map[string]int64)
+	}
+	if p.byKey[key] == 0 && len(p.byKey) >= maxCountedNames {
+		for other := range p.byKey { // any one
+			delete(p.byKey, other)
+			break
+		}
 	}
 	p.byKey[key] = held
 }

@@ -93,7 +93,7 @@ func New(cfg Config) *Reporter {
 	if cfg.HasLogger {
 		return &Reporter{cfg: cfg, slowLimit: limitByName{}}
 	}
-	return &Reporter{cfg: cfg, slowLimit: limitByLine{cfg.Repeats}}
+	return &Reporter{cfg: cfg, slowLimit: &limitByLine{repeats: cfg.Repeats}}
 }
 
 // Wake makes sure that a snapshot follows. Call it after a source has gained a wait or a hold. r may be nil.

@@ -41,11 +41,12 @@ func (r *Reporter) dueWaits(s *Snapshot) []slowWait {
 // causeOf returns the failure of Redis that blocks a wait, or nil. A call whose command waits for its turn has no error of
 // its own, so that of its server counts too.
 func (r *Reporter) causeOf(g *waitGroup) error {
-	var own error
 	if g.LastError != nil {
-		own = g.LastError()
+		if err := g.LastError(); err != nil {
+			return err
+		}
 	}
-	return cmp.Or(own, r.cfg.Runner.Server(g.Key).Err())
+	return r.cfg.Runner.Server(g.Key).Err()
 }
 
 // logWaits logs the waits. view includes own. If nothing explains a wait, its holder first gets an interval to report.

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -24,20 +25,23 @@ type slowLimit interface {
 }
 
 // limitByLine is the slowLimit of a client without a logger.
-type limitByLine struct{ repeats *slip.Repeats }
+type limitByLine struct {
+	repeats      *slip.Repeats
+	failingSince map[hold.CallSite]time.Time // of the lines whose waits had a cause at the last call of due
+}
 
-func (limitByLine) covers(s *Snapshot, g *waitGroup) bool {
+func (*limitByLine) covers(s *Snapshot, g *waitGroup) bool {
 	const headStart = Interval / 4 // for the warning about a local hold, which is more specific
 	return s.Now.Sub(g.Since) >= Stuck+headStart && g.Kind != KindEnsure && !s.explained[callKey{g.Key, g.Site}]
 }
 
-func (l limitByLine) due(waits []slowWait) []slowWait {
+func (l *limitByLine) due(waits []slowWait) []slowWait {
 	type lineKey struct {
 		kind string
 		site hold.CallSite
 	}
 	seen := make(map[lineKey]bool)
-	return slices.DeleteFunc(waits, func(w slowWait) bool {
+	return slices.DeleteFunc(l.withoutBriefFailures(waits), func(w slowWait) bool {
 		key := lineKey{w.recordKind(), w.Site}
 		isFirst := !seen[key]
 		seen[key] = true
@@ -45,7 +49,24 @@ func (l limitByLine) due(waits []slowWait) []slowWait {
 	})
 }
 
-func (l limitByLine) admit(w slowWait) bool {
+// withoutBriefFailures removes the waits that have had their time for a first record, and whose failure is recent. A
+// failover during a long wait for a holder isn't the reason for that wait.
+func (l *limitByLine) withoutBriefFailures(waits []slowWait) []slowWait {
+	const firstRecordBy = Stuck + 3*Interval
+	now := time.Now()
+	previous := l.failingSince
+	l.failingSince = make(map[hold.CallSite]time.Time)
+	return slices.DeleteFunc(waits, func(w slowWait) bool {
+		if w.cause == nil {
+			return false
+		}
+		since := cmp.Or(previous[w.Site], now)
+		l.failingSince[w.Site] = since
+		return now.Sub(w.Since) > firstRecordBy && now.Sub(since) < Stuck
+	})
+}
+
+func (l *limitByLine) admit(w slowWait) bool {
 	_, isDue := l.repeats.Admit(w.recordKind(), w.Site.String(), slip.RepeatInterval)
 	return isDue
 }

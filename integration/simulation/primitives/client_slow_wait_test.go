@@ -304,3 +304,30 @@ func TestCorrectServiceIsQuietThroughADeploy(t *testing.T) {
 		require.Empty(s, s.logged(""))
 	})
 }
+
+func TestOnlyALastingFailureDuringALongWaitIsShown(t *testing.T) {
+	playWithDefaultLog(t, "", 1, func(s scene) {
+		take(s, s.Ctx, s.Connect().Lock("a"), holdfast.Lease(time.Hour))
+		c := s.Connect()
+		start(s, s.Ctx, c.Lock("a"))
+		for records, outage := range []time.Duration{7 * time.Second, 17 * time.Second} {
+			time.Sleep(time.Minute)
+			s.disconnect(c)
+			time.Sleep(outage)
+			s.Link(c).Refuse(false)
+			require.Len(s, s.logged("cause="), records)
+		}
+	})
+}
+
+func TestHarmlessWaitInsideAHoldHidesNoHangAtItsLine(t *testing.T) {
+	playWithDefaultLog(t, "", 1, func(s scene) {
+		l := s.Connect().Lock("a")
+		outer := s.lock(l)
+		defer s.unlock(take(s, outer.Context(), l), outer)
+		for records, wait := range []time.Duration{2 * time.Second, 15 * time.Second} {
+			require.ErrorIs(s, l.Do(outer.Context(), nothing, holdfast.Wait(wait)), holdfast.ErrNotAcquired)
+			require.Len(s, s.logged("slow wait"), records)
+		}
+	})
+}
