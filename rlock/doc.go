@@ -63,7 +63,8 @@
 //	write lock              one, in a backlog     two or three, and the read phase
 //	FencedLock              one                   two
 //	FairLock                                      two
-//	MultiLock, QuorumLock                         two or three
+//	MultiLock               as its members        two or three
+//	QuorumLock                                    two or three
 //
 // The right column also applies:
 //

@@ -56,6 +56,8 @@ func (e *entry) onHandoffReplyLocked(now time.Time, c *command, reply script.Rep
 
 // onHandoffConfirmedLocked gives the lock to the waiter that is next now, if that waiter can use it.
 func (e *entry) onHandoffConfirmedLocked(now time.Time, c *command, sentAt time.Time, res result) {
+	// Pass over the waiters that can't spare a round trip: if nobody takes their own handoff, their release needs two.
+	c.line.FirstInTime(now, e.needLocked()+e.svc.Runner.RoundTrip())
 	w := e.granteesLocked(now, c)[0]
 	if e.claim.owned && e.canHandOffByUpdateLocked(now, w) {
 		e.grantAcquiredLocked(now, w, sentAt, res)
