@@ -101,7 +101,8 @@ func WithLease(d time.Duration) Option {
 // protected: after a loss, [AtMost], an early release, [Client.Shutdown] or [Client.Close].
 //
 // They wait for the release as they do without the option. A release that fails continues in the background, and
-// observers get its error in [Released]. It is logged at most every 10 s, with the number of such releases.
+// observers get its error in [Released]. A logger gets it at most every 10 s, with the number of such releases. A
+// client without a logger shows only a release that Redis refuses.
 //
 // A multi lock or a quorum omits the error only if the client of every member has the option. The option doesn't affect
 // Unlock, Release, [Client.Idempotent] or the Do method of your own [Locker].

@@ -394,7 +394,10 @@ func TestPingNamesMaxclients(t *testing.T) {
 		s := redistest.Start(t, args...)
 		admin := s.Client(t)
 		require.NoError(t, admin.ConfigSet(t.Context(), "maxclients", "1").Err())
-		c := clienttest.Open(t, fmt.Sprintf(form, admin.Options().Addr), holdfast.WithCommandTimeout(time.Second))
+		c := clienttest.Open(t, fmt.Sprintf(form, admin.Options().Addr), holdfast.WithCommandTimeout(3*time.Second))
 		require.ErrorContains(t, c.Ping(t.Context()), "maxclients")
+		_, err := c.Lock("a").TryLock(t.Context())
+		require.ErrorIs(t, err, holdfast.ErrUnavailable)
+		require.ErrorContains(t, err, "maxclients")
 	}
 }

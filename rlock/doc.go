@@ -21,8 +21,8 @@
 // # Re-entry
 //
 // A call re-enters a lock if its context derives from the [Hold.Context] of the lock's latest hold. Every other call
-// waits, whichever goroutine makes it. With an older context inside the hold, that is a deadlock: after a second the
-// client logs the line of the latest hold, and the call's error names it. Code that relies on threads can use
+// waits, whichever goroutine makes it. With an older context inside the hold, that is a deadlock: within 10 s the
+// client logs the line of the latest hold, and the call's error explains it. Code that relies on threads can use
 // holdfast.WithOwner. A caller or an owner can nest 10,000 holds of one lock.
 //
 // Under a renewed hold, a re-entry waits for Redis neither to begin nor to end, so it works during an outage. Only the

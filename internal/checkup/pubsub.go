@@ -43,7 +43,7 @@ func (c checkup) checkPubSub(ctx context.Context, key string) Check {
 			"grant the channels and pub/sub commands that docs/acl.md lists, or shorten WithPollFallback")
 	case err != nil:
 		return problem(PubSub, Warning, fmt.Errorf("%w: %w", errs.ErrNoPubSub, err),
-			"check that the server and any proxy support pub/sub, or shorten WithPollFallback")
+			"check that the server and any proxy support pub/sub, and that the server isn't at maxclients, or shorten WithPollFallback")
 	case got.sharded:
 		return passed(PubSub, "a sharded notification arrived")
 	}

@@ -1,6 +1,7 @@
 package dial
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -36,6 +37,8 @@ const (
 
 var errNoFirstReply = errors.New("the server closed the connection before its first reply; it may be at maxclients; " +
 	"if it requires TLS, write rediss://; a proxy that closes it at HELLO, such as twemproxy, isn't supported (see docs/setup.md)")
+
+var errMaxClients = errors.New("the server has reached maxclients: raise it, or use smaller connection pools")
 
 // schemeError matches transport.ErrWrongScheme without wrapping it, because go-redis unwraps the error of a first read.
 type schemeError string
@@ -157,6 +160,9 @@ func (c *unprovenConn) Read(p []byte) (int, error) {
 	switch {
 	case n > 0 && p[0] == alertRecord:
 		return 0, errNeedsTLS(c.addr)
+	case bytes.HasPrefix(p[:n], []byte("-ERR max number of clients")):
+		// go-redis would take this for a server without HELLO, and report only the broken pipe of its next command.
+		return 0, fmt.Errorf("%w (%w)", io.EOF, errMaxClients)
 	case n > 0:
 		c.replied.Store(true)
 		c.check.worked.Store(c.addr, true)

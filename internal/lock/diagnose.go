@@ -102,7 +102,7 @@ func (e *entry) warnSelfDeadlockLocked(w *waiter, blocker hold.CallSite) {
 
 const (
 	anotherHoldMessage = "holdfast: waiting for another hold of this process: if that holder waits for this call, pass the call its Hold.Context(); " +
-		"ignore this if the holder is another request that is only slow"
+		"if it has finished, its Unlock is missing; ignore this if the holder is another request that is only slow"
 	itselfMessage = "holdfast: waiting for itself? this call's context derives from an earlier hold of the lock, not from the latest one: " +
 		"if the call is nested in the latest hold, use that hold's Context(); ignore this if goroutines are taking turns inside the earlier hold"
 )
