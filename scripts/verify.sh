@@ -16,7 +16,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 parts=(lint test failovers topologies integration redisson compat install newest examples
-  histories race liveness load faults outages incidents containers chaos soak bench)
+  histories race liveness load faults outages incidents containers chaos soak stack bench)
 
 part_lint() { step "lint" scripts/lint.sh; }
 
@@ -139,6 +139,8 @@ long_soak() {
   step "soak" go run -race=false ./integration/soak -duration "${SOAK:-10m}" -svg docs/soak.svg
   step "names" go test -race=false -count=1 -timeout 0 ./integration/soak -run '^TestNamesLeave' -names "${NAMES:-1000000}"
 }
+
+part_stack() { step "stack" go test -race=false -count=1 -v -tags verify -run SendersStack ./test/bench; }
 
 # The benchmarks print their figures, and fail only if a call fails.
 part_bench() { step "bench" go test -race=false -run '^$' -bench . -benchtime 1x ./test/bench; }
