@@ -31,7 +31,7 @@ if ! here; then
   exit 1
 fi
 
-sum=$(cat "$peer/pom.xml" "$peer/src/main/java/holdfast/Peer.java" | sha256sum | cut -d' ' -f1)
+sum=$(cat "$peer/pom.xml" "$peer"/src/main/java/holdfast/*.java | sha256sum | cut -d' ' -f1)
 home=$PWD/.cache/redisson/${sum:0:12}
 for version; do
   dir=$home/$version

@@ -149,7 +149,7 @@ func (j *JVM) expect(tb testing.TB) *Future {
 func (j *JVM) read(out io.Reader) {
 	defer close(j.ended)
 	lines := bufio.NewScanner(out)
-	lines.Buffer(nil, 1<<20)
+	lines.Buffer(nil, 1<<26) // the outcomes of a schedule are one line
 	for lines.Scan() {
 		var a struct {
 			ID    *int            `json:"id"`
@@ -240,16 +240,26 @@ func (o *Object) Call(method string, args ...any) *Future {
 		args = []any{}
 	}
 	f := j.expect(tb)
-	line, err := json.Marshal(map[string]any{
-		"id": f.id, "owner": o.owner.name, "kind": o.kind, "name": o.name, "names": o.names, "call": method, "args": args,
+	err := j.send(f, map[string]any{
+		"owner": o.owner.name, "kind": o.kind, "name": o.name, "names": o.names, "call": method, "args": args,
 	})
 	require.NoError(tb, err)
+	return f
+}
+
+// send writes the request of f. It returns an error only if the request can't be encoded; a failed write ends f.
+func (j *JVM) send(f *Future, request map[string]any) error {
+	request["id"] = f.id
+	line, err := json.Marshal(request)
+	if err != nil {
+		return err
+	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if _, err := j.in.Write(append(line, '\n')); err != nil && j.gone == nil {
 		f.end(nil, err)
 	}
-	return f
+	return nil
 }
 
 // Exception is what a Java call threw.

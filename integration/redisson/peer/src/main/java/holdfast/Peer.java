@@ -40,7 +40,7 @@ import org.redisson.config.*; // NameMapper, in 4.x
  *
  * <p>Some calls are special. "threadId" and "clientId" return those IDs. "parked" reports whether
  * the thread of the owner called name is waiting for a lock's message. "turns" has many threads
- * lock and unlock.
+ * lock and unlock. "play" runs the {@link Schedule} in the request's field schedule.
  *
  * <p>A reply is {id, value} or {id, error}, where error is the exception's class name and message.
  * The client shuts down at the end of stdin. To simulate a crash, kill the process.
@@ -173,7 +173,7 @@ public final class Peer {
     out.println(GSON.toJson(o));
   }
 
-  private Object call(JsonObject request) throws ReflectiveOperationException {
+  private Object call(JsonObject request) throws Exception {
     String call = request.get("call").getAsString();
     switch (call) {
       case "threadId":
@@ -182,6 +182,8 @@ public final class Peer {
         return redisson.getId();
       case "parked":
         return parked(request.get("name").getAsString());
+      case "play":
+        return GSON.fromJson(request.get("schedule"), Schedule.class).play(redisson.getConfig());
       default:
     }
     JsonArray args = request.has("args") ? request.getAsJsonArray("args") : new JsonArray();
