@@ -19,7 +19,7 @@ compat: ## check compatibility with earlier releases: API, flags, JSON, stored d
 	@scripts/test.sh --setup
 	@scripts/compat.sh
 
-bench: ## measure speed; PART is client (default), peers (other libraries), load, fleet, cost, compile, redisson or trials; see scripts/bench.sh
+bench: ## measure speed; PART is client (default), peers (other libraries), load, replay (beside Redisson), fleet, cost, compile, redisson or trials; see scripts/bench.sh
 	@scripts/bench.sh $(PART)
 
 generate: $(addprefix generate-,$(or $(PART),llms demo ui)) ## regenerate llms.txt, the README's animation and the screenshot; PART=llms, demo or ui selects one

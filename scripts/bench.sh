@@ -6,13 +6,14 @@
 #   client     how the client's cost grows, and what a free lock costs (the default); BENCHTIME as for go test (1x)
 #   peers      beside other libraries, on loopback (6 minutes); ROUNDS (9)
 #   load       latency and served rate through a link of 2 ms (5 minutes); WINDOW=5s, PROFILE=folder
+#   replay     one schedule of requests with holdfast and with Redisson (4 minutes); WINDOW=20s; needs a JDK and Maven
 #   fleet      10, 100 and 500 clients on one name (4 minutes); CLIENTS=10,100, WINDOW=1s
 #   cost       what a free name costs Redis and the client (1 minute); needs valgrind
 #   compile    the CPU time of compiling (2 minutes); AT=commit also measures that commit
 #   redisson   how fairly two JVMs and two Go clients share one lock
 #   trials     the losses, failovers and restarts of docs/reliability.md
 #
-# RUN is a regular expression that selects benchmarks or rows. peers, load, fleet and cost rewrite their sections of
+# RUN is a regular expression that selects benchmarks or rows. peers, load, replay, fleet and cost rewrite their sections of
 # docs/benchmarks.md, unless RUN, WINDOW, PROFILE or CLIENTS is set.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -34,12 +35,12 @@ compare() {
 case ${1:-client} in
   client) benchmark ./test/bench ;;
   peers) compare -rounds "${ROUNDS:-9}" ;;
-  load | fleet | cost) compare "-$1" ;;
+  load | replay | fleet | cost) compare "-$1" ;;
   compile) scripts/bench-compile.sh ${AT:+"$AT"} ;;
   redisson) benchmark ./integration/redisson ;;
   trials) benchmark ./integration/trials -tags verify ;;
   *)
-    echo "no part is called '$1'. The parts are: client peers load fleet cost compile redisson trials" >&2
+    echo "no part is called '$1'. The parts are: client peers load replay fleet cost compile redisson trials" >&2
     exit 2
     ;;
 esac

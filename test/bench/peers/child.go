@@ -39,6 +39,9 @@ func exitIfChild() {
 	if text := os.Getenv(namesJobEnv); text != "" {
 		exit(work(text, &namesJob{}))
 	}
+	if text := os.Getenv(replayJobEnv); text != "" {
+		exit(work(text, &replayJob{}))
+	}
 	if text := os.Getenv(fleetJobEnv); text != "" {
 		exit(work(text, &fleetJob{}))
 	}

@@ -18,10 +18,11 @@ const pageFile = "benchmarks.md"
 type section string
 
 const (
-	namesSection section = "names"
-	loadSection  section = "load"
-	fleetSection section = "fleet"
-	costSection  section = "cost"
+	namesSection  section = "names"
+	loadSection   section = "load"
+	replaySection section = "replay"
+	fleetSection  section = "fleet"
+	costSection   section = "cost"
 )
 
 const (
@@ -41,7 +42,7 @@ func writePage(dir string, text, chart []byte) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	for _, s := range []section{namesSection, loadSection, fleetSection, costSection} {
+	for _, s := range []section{namesSection, loadSection, replaySection, fleetSection, costSection} {
 		if kept := s.pattern().FindSubmatch(old); kept != nil {
 			if text, err = s.replace(text, kept[1]); err != nil {
 				return err

@@ -5,6 +5,7 @@
 //	go run ./test/bench/peers -run 'Allow|64 locks/rueidis'   prints those figures, with their CPU time
 //	go run ./test/bench/peers -load -out docs         writes the page's sections on new names and on load, and benchmarks-load.svg
 //	go run ./test/bench/peers -load -run names/2ms -profile prof   prints those rows, and writes their CPU profiles
+//	go run ./test/bench/peers -replay -out docs       writes the page's section on Redisson; needs a JDK and Maven
 //	go run ./test/bench/peers -fleet -out docs        writes the page's section on fleets, and benchmarks-fleet.svg
 //	go run ./test/bench/peers -fleet -run lock/ -clients 100 -time 1s   prints a part of that section
 //	go run ./test/bench/peers -cost -out docs         writes the page's section on what a free name costs; needs valgrind
@@ -35,16 +36,20 @@ const roundTime = 800 * time.Millisecond
 func main() {
 	exitIfChild()
 	rounds := flag.Int("rounds", 9, "how often each library does each workload; the page shows medians and spreads")
-	t := flag.Duration("time", 0, "how long it works each time (default 800ms; with -load 1.5s for new names and otherwise 1s; with -fleet it grows with the clients)")
+	t := flag.Duration("time", 0, "how long it works each time (default 800ms; with -load 1.5s for new names and otherwise 1s; with -replay 8s; with -fleet it grows with the clients)")
 	underLoad := flag.Bool("load", false, "measure served against offered rate through a delaying link, in one round")
+	replay := flag.Bool("replay", false, "play one schedule of requests with holdfast and with Redisson, in one round")
 	fleets := flag.Bool("fleet", false, "measure many clients that wait for one name, in one round")
 	cost := flag.Bool("cost", false, "count the instructions of Redis and the allocations of the client for a free name")
-	run := flag.String("run", "", "a regular expression that selects among WORK/LIBRARY; with -load, among names/SCENARIO/LIBRARY and TITLE/LIBRARY; with -fleet, among lock/LIBRARY, write, fair, semaphore, limiter and recovery")
+	run := flag.String("run", "", "a regular expression that selects among WORK/LIBRARY; with -load, among names/SCENARIO/LIBRARY and TITLE/LIBRARY; with -replay, among MIX/holdfast, MIX/Redisson and MIX/plain lock; with -fleet, among lock/LIBRARY, write, fair, semaphore, limiter and recovery")
 	clients := flag.String("clients", "10,100,500", "with -fleet, the numbers of clients; recovery always has 200")
 	out := flag.String("out", "", "folder to write into (default: print the page)")
 	profile := flag.String("profile", "", "a folder for the client's CPU profile of each row that -run selects; with -load, of each row that begins with names/")
 	flag.Parse()
-	if flag.NArg() > 0 || *rounds < 1 || *t < 0 || *underLoad && *fleets || *cost && (*underLoad || *fleets) || *run != "" && !*fleets && !*underLoad && *out != "" || *profile != "" && !*underLoad && (*run == "" || *fleets || *cost) {
+	modes := countTrue(*underLoad, *replay, *fleets, *cost)
+	cannotWrite := *out != "" && *run != "" && !*fleets && !*underLoad
+	cannotProfile := *profile != "" && !*underLoad && (*run == "" || modes > 0)
+	if flag.NArg() > 0 || *rounds < 1 || *t < 0 || modes > 1 || cannotWrite || cannotProfile {
 		flag.Usage()
 		os.Exit(2)
 	}
@@ -56,6 +61,13 @@ func main() {
 			exit(err)
 		}
 		exit(compareFleets(ctx, plan, *out))
+	}
+	if *replay {
+		jobs, err := planReplays(*run, *t)
+		if err != nil {
+			exit(err)
+		}
+		exit(compareReplays(ctx, jobs, *out))
 	}
 	if *cost {
 		exit(compareCosts(ctx, *run, *out))
@@ -71,6 +83,15 @@ func main() {
 		exit(compareSelected(ctx, os.Stdout, *run, *profile, *rounds, cmp.Or(*t, roundTime)))
 	}
 	exit(compare(ctx, *rounds, cmp.Or(*t, roundTime), *out))
+}
+
+func countTrue(flags ...bool) (n int) {
+	for _, isSet := range flags {
+		if isSet {
+			n++
+		}
+	}
+	return n
 }
 
 func exit(err error) {

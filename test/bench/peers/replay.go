@@ -1,0 +1,116 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"runtime"
+	"slices"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/integration/redisson"
+)
+
+const replayWindow = 8 * time.Second
+
+// planReplays returns the jobs that match run. A zero window means the default.
+func planReplays(run string, window time.Duration) ([]replayJob, error) {
+	selects, err := regexp.Compile(run)
+	if err != nil {
+		return nil, fmt.Errorf("-run: %w", err)
+	}
+	var jobs []replayJob
+	for i, m := range mixes {
+		players := []player{holdfastPlayer, redissonPlayer}
+		if m.withPlain {
+			players = append(players, plainPlayer)
+		}
+		for _, p := range players {
+			j := replayJob{Mix: i, Player: p, Window: cmp.Or(window, replayWindow)}
+			if selects.MatchString(j.id()) {
+				jobs = append(jobs, j)
+			}
+		}
+	}
+	if len(jobs) == 0 {
+		return nil, fmt.Errorf("%q selects nothing; match rows as in %q or %q", run, "lease-170/holdfast", "writes-60/Redisson")
+	}
+	return jobs, nil
+}
+
+// compareReplays runs the jobs and writes the page's section on Redisson. If out is empty, it prints the table instead.
+func compareReplays(ctx context.Context, jobs []replayJob, out string) error {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // this process only relays; see compareNames
+	var d deployment
+	if err := d.start(ctx, scenario{delay: linkDelay}); err != nil {
+		return errors.Join(err, d.Close())
+	}
+	p, err := measureReplays(ctx, jobs, d.primaries[0].Addr(), d.relays[0].addr())
+	if err := errors.Join(err, d.Close()); err != nil {
+		return err
+	}
+	text, err := render(replayText, p)
+	if err != nil {
+		return err
+	}
+	if out == "" {
+		return printTables(os.Stdout, text)
+	}
+	return replaySection.write(out, text, nil)
+}
+
+// measureReplays runs the jobs one after another.
+func measureReplays(ctx context.Context, jobs []replayJob, serverAddr, relayAddr string) (p replayPage, err error) {
+	p.Time = jobs[0].Window
+	p.Redisson = redissonVersion
+	if p.Server, err = serverVersion(ctx, serverAddr); err != nil {
+		return p, err
+	}
+	if p.RoundTrip, err = roundTrip(ctx, relayAddr); err != nil {
+		return p, err
+	}
+	var jvm *redisson.JVM
+	if slices.ContainsFunc(jobs, func(j replayJob) bool { return j.Player == redissonPlayer }) {
+		if jvm, err = startRedisson(ctx, relayAddr); err != nil {
+			return p, err
+		}
+		defer jvm.Kill()
+	}
+	server := redis.NewClient(&redis.Options{Addr: serverAddr})
+	defer server.Close()
+	for _, j := range jobs {
+		fmt.Fprintln(os.Stderr, j.id())
+		j.URL = "redis://" + relayAddr
+		r, err := measureReplay(ctx, j, server, jvm)
+		if err != nil {
+			return p, fmt.Errorf("%s: %w", j.id(), err)
+		}
+		p.Runs = append(p.Runs, r)
+	}
+	return p, nil
+}
+
+// measureReplay empties the server and runs one job.
+func measureReplay(ctx context.Context, j replayJob, server *redis.Client, jvm *redisson.JVM) (replayRow, error) {
+	if err := server.FlushAll(ctx).Err(); err != nil {
+		return replayRow{}, err
+	}
+	before, err := cpuUsed(ctx, server)
+	if err != nil {
+		return replayRow{}, err
+	}
+	outcomes, err := j.play(ctx, jvm)
+	if err != nil {
+		return replayRow{}, err
+	}
+	after, err := cpuUsed(ctx, server)
+	if err != nil {
+		return replayRow{}, err
+	}
+	return newReplayRow(j, outcomes, after[redisCPU]-before[redisCPU]), nil
+}

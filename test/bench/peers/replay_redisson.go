@@ -1,0 +1,37 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"time"
+
+	"github.com/holdfast-go/holdfast/integration/redisson"
+)
+
+const redissonVersion = "4.7.0"
+
+// startRedisson compiles and starts the Java peer, and warms it up with a short schedule of every mix. The working
+// directory must be the root of the repository.
+func startRedisson(ctx context.Context, addr string) (*redisson.JVM, error) {
+	compile := exec.CommandContext(ctx, "scripts/redisson.sh", redissonVersion)
+	compile.Stderr = os.Stderr
+	home, err := compile.Output()
+	if err != nil {
+		return nil, fmt.Errorf("compile the Java peer: %w", err)
+	}
+	jvm, err := redisson.Launch(strings.TrimSpace(string(home)), redisson.Config{Version: redissonVersion, Addrs: []string{addr}})
+	if err != nil {
+		return nil, err
+	}
+	for i := range mixes {
+		j := replayJob{Mix: i, Player: redissonPlayer, Window: time.Second}
+		if _, err := j.play(ctx, jvm); err != nil {
+			jvm.Kill()
+			return nil, fmt.Errorf("warm up %s: %w", j.id(), err)
+		}
+	}
+	return jvm, nil
+}
