@@ -33,7 +33,7 @@ var mixes = []mix{
 	{id: "writes-60", title: "300 reads, 60 writes", kind: redisson.WriteLock, rate: 60, reads: 300, withPlain: true},
 	{id: "writes-200", title: "20 reads, 200 writes", kind: redisson.WriteLock, rate: 200, reads: 20, withPlain: true},
 	{id: "writes-3", title: "500 reads, 3 writes, 10 ms each", kind: redisson.WriteLock, rate: 3, reads: 500, work: 10 * time.Millisecond},
-	{id: "semaphore", title: "600 for 3 permits", kind: redisson.Semaphore, rate: 600, permits: 3},
+	{id: "semaphore", title: "560 for 3 permits", kind: redisson.Semaphore, rate: 560, permits: 3},
 }
 
 // schedule returns the requests of a Poisson process, for the window and its margins. The seed is fixed.
