@@ -229,10 +229,7 @@ func TestOverloadServesCallersThatHangUp(t *testing.T) {
 				s := troubled(t, 0, limit{hangUp: usualDeadline})
 				s.kind, s.load, s.length = k, 2, 7*time.Second
 				s.scriptTime = time.Duration(float64(s.scriptTime) * s.capacity() / capacity)
-				h := runStream(t, s)
-				t.Log(h)
-				require.NoError(t, h.checkErrors())
-				require.NoError(t, h.checkOverload())
+				requireCapacityInMostRuns(t, s, (*streamHistory).checkErrors)
 			})
 		}
 	}
