@@ -92,6 +92,7 @@ type Client struct {
 //     TLS, prefer a client from [Dial].
 //   - TLSConfig, also if your own Dialer does the handshake. Unlike with Open, a TLS connection that the server has
 //     closed goes unnoticed, so a release after a restart may not report a loss; see [rlock.Hold.Unlock].
+//   - In a fleet with TLS, no MinIdleConns or PipelineMinIdleConns; see docs/setup.md#connections.
 //   - On a cluster, an ACL user without cluster|shards, unless rdb is from Dial. Otherwise go-redis refuses a primary
 //     for two node timeouts after a stall, which can cost holds.
 //   - Hooks that wait for the next hook, return its result, and don't retry. A command that a hook abandons may still

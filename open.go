@@ -41,6 +41,8 @@ import (
 //     doesn't count toward max_active_conns meanwhile.
 //   - max_active_conns limits all connections to a server except the one for pub/sub, unless you set
 //     pipeline_pool_size.
+//   - With TLS, min_idle_conns and pipeline_min_idle_conns are validated and then ignored, because their handshakes
+//     can overload Redis after a restart.
 //   - read_only, route_by_latency and route_randomly matter only to [Dial].
 //
 // The maintenance notifications of go-redis are off, because they would raise the read timeout to 10 s. Closing a
@@ -78,6 +80,9 @@ func Open(url string, opts ...Option) (*Client, error) {
 // Unlike in Open, dial_timeout and read_timeout have the defaults of go-redis, 5 s each. That leaves no time for a
 // retry, so put read_timeout=1500ms in the URL. Maintenance notifications have the default of go-redis too. As with
 // Open, closing a connection discards its unsent data.
+//
+// min_idle_conns and pipeline_min_idle_conns apply with TLS too, where a fleet should avoid them; see
+// docs/setup.md#connections.
 //
 // On a cluster, read_only, route_by_latency and route_randomly send your read-only commands and unsharded subscriptions
 // to replicas. The other commands of holdfast still go to primaries.

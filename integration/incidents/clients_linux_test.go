@@ -58,6 +58,9 @@ func (d *deployment) url() string {
 	if e.MasterName != "" {
 		query.Set("master", e.MasterName)
 	}
+	if d.minIdleConns > 0 {
+		query.Set("min_idle_conns", fmt.Sprint(d.minIdleConns))
+	}
 	return scheme + "://" + strings.Join(e.Addrs, ",") + "?" + query.Encode()
 }
 
@@ -67,6 +70,7 @@ func (d *deployment) goRedis(t *testing.T) redis.UniversalClient {
 	o := &redis.UniversalOptions{
 		Addrs: e.Addrs, MasterName: e.MasterName, TLSConfig: d.primary.Server().Options().TLSConfig,
 		ReadTimeout: 1500 * time.Millisecond, ContextTimeoutEnabled: true, DialerRetries: 1, DialTimeout: 3 * time.Second,
+		MinIdleConns: d.minIdleConns,
 	}
 	if o.TLSConfig != nil && e.Kind != topology.Cluster {
 		o.DialTimeout = 15 * time.Second

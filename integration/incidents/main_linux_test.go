@@ -52,6 +52,8 @@ type deployment struct {
 	*topology.Topology
 	caFile  string         // empty without TLS
 	primary *topology.Node // that has tag at first
+
+	minIdleConns int // of the clients that connect from now on
 }
 
 // deploy starts servers that keep their data in a restart. They fail over after downAfter.

@@ -10,10 +10,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/maintnotifications"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
+	"github.com/holdfast-go/holdfast/internal/dial"
 	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
@@ -38,6 +42,28 @@ func runWithTLS(t *testing.T, kind topology.Kind, name string) (url string, prim
 	return "rediss" + url, primary
 }
 
+// openWithUnused returns a client with the dialer of Open, whose pool opens n connections before it needs them. A client of
+// Open ignores min_idle_conns with TLS, and gets an unused connection only if a handshake ends after its caller has left.
+// Unless n is 0, url must name a single server.
+func openWithUnused(t *testing.T, url string, n int) *holdfast.Client {
+	t.Helper()
+	if n == 0 {
+		return clienttest.Open(t, url)
+	}
+	private, err := dial.NewClient(url, dial.Defaults{Private: true})
+	require.NoError(t, err)
+	o := private.(*redis.Client).Options()
+	require.NoError(t, private.Close())
+	rdb := redis.NewClient(&redis.Options{
+		Addr: o.Addr, Dialer: o.Dialer, DialerRetries: o.DialerRetries, TLSConfig: o.TLSConfig,
+		PoolFIFO: o.PoolFIFO, MinIdleConns: n,
+		DialTimeout: redistest.Hang, ReadTimeout: redistest.Hang / 2, ContextTimeoutEnabled: true,
+		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
+	})
+	t.Cleanup(func() { assert.NoError(t, rdb.Close()) })
+	return clienttest.New(t, rdb)
+}
+
 // A release that is written to a dead connection may have run, for all that the client knows, so a missing key would count as
 // released. The settings cover the three kinds of slowHandshake in package dial.
 func TestLossIsReportedAtTheReleaseAfterTLSConnectionsWereClosed(t *testing.T) {
@@ -51,16 +77,17 @@ func TestLossIsReportedAtTheReleaseAfterTLSConnectionsWereClosed(t *testing.T) {
 		return n.Admin().ClientKillByFilter(ctx, "type", "normal").Err()
 	}
 	for setting, c := range map[string]struct {
-		kind  topology.Kind
-		query string
-		fail  func(context.Context, *topology.Node) error
+		kind   topology.Kind
+		query  string
+		unused int
+		fail   func(context.Context, *topology.Node) error
 	}{
-		"restart":            {topology.Single, "", restart},
-		"unused connections": {topology.Single, "&min_idle_conns=4", restart},
-		"many connections":   {topology.Single, "&min_idle_conns=6&pool_fifo=true", restart},
-		"dial timeout":       {topology.Single, "&dial_timeout=1m", closeWithAlert},
-		"sentinel":           {topology.Sentinel, "", closeWithAlert},
-		"cluster":            {topology.Cluster, "", closeWithAlert},
+		"restart":            {topology.Single, "", 0, restart},
+		"unused connections": {topology.Single, "", 4, restart},
+		"many connections":   {topology.Single, "&pool_fifo=true", 6, restart},
+		"dial timeout":       {topology.Single, "&dial_timeout=1m", 0, closeWithAlert},
+		"sentinel":           {topology.Sentinel, "", 0, closeWithAlert},
+		"cluster":            {topology.Cluster, "", 0, closeWithAlert},
 	} {
 		t.Run(setting, func(t *testing.T) {
 			t.Parallel()
@@ -74,7 +101,7 @@ func TestLossIsReportedAtTheReleaseAfterTLSConnectionsWereClosed(t *testing.T) {
 				"multi":  func(c *holdfast.Client) holdfast.Locker { return c.MultiLock(c.Lock(name), c.Lock(name+":item")) },
 			} {
 				var rival *holdfast.Hold
-				client := clienttest.Open(t, url+c.query)
+				client := openWithUnused(t, url+c.query, c.unused)
 				for range 10 { // with pool_fifo, these use one connection after the other
 					require.NoError(t, lock(client).Do(t.Context(), func(context.Context) error { return nil }))
 				}
@@ -105,7 +132,7 @@ func TestHealthyTLSConnectionsAreKept(t *testing.T) {
 		return regexp.MustCompile(`(?m)^id=\d+`).FindAllString(list, -1)
 	}
 	others := connections()
-	c := clienttest.Open(t, url+"&min_idle_conns=2")
+	c := openWithUnused(t, url, 2)
 	var idle []string
 	redistest.Eventually(t, func() bool {
 		idle = slices.DeleteFunc(connections(), func(id string) bool { return slices.Contains(others, id) })

@@ -55,7 +55,7 @@ func withIdleCheck(conn *tls.Conn, plain net.Conn) (net.Conn, error) {
 // SetDeadline implements net.Conn. go-redis calls it only to check an idle connection, and so never for a subscription.
 //
 // Anything to read is then the server's close alert or the end of the stream. Until the first reply it may be a session ticket
-// instead. Replacing such a connection would waste the handshakes of min_idle_conns, and those that have ended late.
+// instead. Replacing such a connection would waste a handshake that has ended after its caller left.
 func (c *checkedConn) SetDeadline(t time.Time) error {
 	if c.hasReplied.Load() && !c.isQuiet() {
 		c.isClosed.Store(true)

@@ -65,6 +65,12 @@ func NewClient(url string, c Defaults) (redis.UniversalClient, error) {
 		o.ReadOnly, o.RouteByLatency, o.RouteRandomly = false, false, false
 		o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
 	}
+	if c.Private && u.UseTLS {
+		// go-redis refills its idle connections all at once, which bypasses the limits of package transport. After a
+		// restart, the handshakes of a fleet would keep Redis too busy to serve any call.
+		o.MinIdleConns = 0
+		o.PipelineMinIdleConns = 0
+	}
 	if c.Private && o.MaxActiveConns > 0 {
 		// The pipeline pool would open connections beyond the limit. A main pool that is larger than the limit would
 		// refuse commands instead of making them wait.
