@@ -132,12 +132,14 @@ func writeInfo(w io.Writer, i holdfast.Info) error {
 		queue.row(fmt.Sprintf("%d. %s", n+1, name), yesNo(q.Alive), formatUntil(q.Until, i.At, "-"), id)
 	}
 	waiting := newTable(w, "WAITS", "FOR", "ALIVE", "ID")
-	for mode, list := range map[string][]holdfast.Waiter{"write": i.Writers, "read": i.Readers} {
+	addWaiters := func(mode string, list []holdfast.Waiter) {
 		for _, q := range list {
 			name, id := nameAndID(q.Label(), q.Owner)
 			waiting.row(name, mode, yesNo(q.Alive), id)
 		}
 	}
+	addWaiters("write", i.Writers)
+	addWaiters("read", i.Readers)
 	permits := newTable(w, "PERMIT", "HOLDER", "AGE", "TAKEN AT", "LEASE LEFT")
 	for _, h := range i.Permits {
 		label, age, where := reportedHold(i, h.ID)

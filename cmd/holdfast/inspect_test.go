@@ -52,6 +52,19 @@ func TestInspect(t *testing.T) {
 	require.Regexp(t, `kind +free\n`, stdout)
 }
 
+func TestInspectListsWaitingWritersBeforeReaders(t *testing.T) {
+	t.Parallel()
+	info := holdfast.Info{
+		Writers: []holdfast.Waiter{{Owner: "c:3"}, {Owner: "c:4"}},
+		Readers: []holdfast.Waiter{{Owner: "c:1"}, {Owner: "c:2"}},
+	}
+	for range 100 { // a random order is often the right one
+		var out strings.Builder
+		require.NoError(t, writeInfo(&out, info))
+		require.Regexp(t, `c:3 +write.*\nc:4 +write.*\nc:1 +read.*\nc:2 +read`, out.String())
+	}
+}
+
 func TestCommandsKnowQuotas(t *testing.T) {
 	t.Parallel()
 	c := clienttest.Connect(t)
