@@ -1,6 +1,6 @@
 # Only linters that find real bugs are enabled, and each exception states its reason.
-# gosec, containedctx and bodyclose are omitted: the library makes no HTTP requests and opens no user-supplied path,
-# and a hold carries its context by design.
+# gosec, containedctx and bodyclose are omitted: the library makes no HTTP requests, it opens only the TLS files that
+# its user names in a URL, and a hold carries its context by design.
 version: "2"
 
 run:
