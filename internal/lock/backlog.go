@@ -30,9 +30,14 @@ func (e *entry) canHandOffByUpdateLocked(now time.Time, w *waiter) bool {
 	return now.Sub(w.req.start) > e.claim.slice
 }
 
-// newHandoffLocked makes a command that confirms the pending releases, and stores the hold of w. It isn't an attempt, so
-// the line keeps its ticket and its schedule.
-func (e *entry) newHandoffLocked(now time.Time, w *waiter) *command {
+// newHandoffLocked makes a command that confirms the pending releases and stores the next hold, or returns nil. It isn't
+// an attempt, so the line keeps its ticket and its schedule.
+func (e *entry) newHandoffLocked(now time.Time) *command {
+	// The waiter needs a spare round trip: if nobody takes its own handoff, its release takes two.
+	w := e.successorLocked(now, func() time.Duration { return e.needBeforeAcquireLocked() + e.svc.Runner.RoundTrip() })
+	if w == nil || !e.canHandOffByUpdateLocked(now, w) {
+		return nil
+	}
 	req := &w.req
 	args := e.argsLocked(now, req.kind)
 	args.add(Write, 1, req.lease)
@@ -56,8 +61,6 @@ func (e *entry) onHandoffReplyLocked(now time.Time, c *command, reply script.Rep
 
 // onHandoffConfirmedLocked gives the lock to the waiter that is next now, if that waiter can use it.
 func (e *entry) onHandoffConfirmedLocked(now time.Time, c *command, sentAt time.Time, res result) {
-	// Pass over the waiters that can't spare a round trip: if nobody takes their own handoff, their release needs two.
-	c.line.FirstInTime(now, e.needLocked()+e.svc.Runner.RoundTrip())
 	w := e.granteesLocked(now, c)[0]
 	if e.claim.owned && e.canHandOffByUpdateLocked(now, w) {
 		e.grantAcquiredLocked(now, w, sentAt, res)

@@ -92,7 +92,7 @@ func (e *entry) handoffCommandLocked(now time.Time) *command {
 		c.ops = e.pending
 		return c
 	case e.canHandOffByUpdateLocked(now, w):
-		return e.newHandoffLocked(now, w)
+		return e.newHandoffLocked(now)
 	}
 	return nil
 }

@@ -268,3 +268,21 @@ func TestDeadlockOfAPassedHoldIsFound(t *testing.T) {
 		require.Len(s, s.found(), 2)
 	})
 }
+
+func TestHandoffPassesOverACallerWithoutASpareRoundTrip(t *testing.T) {
+	play(t, func(s scene) {
+		l, fixed := plainSide(s.Connect()), holdfast.Lease(10*time.Second)
+		other := take(s, s.Ctx, plainSide(s.Connect()))
+		first := queue(s, s.Ctx, l, fixed)
+		deadline := time.Now().Add(time.Second)
+		hurried := queue(s, s.timeout(time.Second), l, fixed)
+		patient := queue(s, s.Ctx, l, fixed)
+		time.Sleep(time.Until(deadline) - bubble.Moment)
+		s.unlock(other)
+		h := first.granted()
+		time.Sleep((time.Until(deadline) - bubble.RoundTrip*5/2) / 3) // leaves twice this hold's time, and 2.5 round trips
+		s.unlock(h)
+		require.ErrorIs(s, hurried.result(), context.DeadlineExceeded)
+		require.Equal(s, h.Owner(), patient.granted().Owner())
+	})
+}
