@@ -33,7 +33,7 @@ func (e *entry) warnSlowWaitersLocked(now time.Time) {
 		if g := e.lastingBlockerLocked(w); g != nil && e.liveEnclosingLocked(&w.req.scope) == nil {
 			toWarnLater.push(w)
 		} else if g != nil {
-			e.warnSelfDeadlockLocked(w, g.callSite)
+			e.warnSelfDeadlockLocked(w, g.callSite, anotherHoldMessage)
 		}
 	}
 	for w := toWarnLater.first(); w != nil; w = toWarnLater.first() {
@@ -43,7 +43,7 @@ func (e *entry) warnSlowWaitersLocked(now time.Time) {
 		}
 		toWarnLater.dropFirst()
 		if g := e.lastingBlockerLocked(w); g != nil {
-			e.warnSelfDeadlockLocked(w, g.callSite)
+			e.warnSelfDeadlockLocked(w, g.callSite, anotherHoldMessage)
 		}
 	}
 }
@@ -54,8 +54,9 @@ func (e *entry) warnLeavingWaiterLocked(now time.Time, w *waiter, cancelErr erro
 	if w.state != waiterWaiting || !errors.Is(cancelErr, context.DeadlineExceeded) || now.Sub(w.req.start) < deadlockWarnAfter {
 		return
 	}
-	if g := e.lastingBlockerLocked(w); g != nil && task.IsClosed(g.callerDone) {
-		e.warnSelfDeadlockLocked(w, g.callSite)
+	if g := e.lastingBlockerLocked(w); g != nil && task.IsClosed(g.callerDone) && !w.isWarnedOf {
+		// With a message of its own, it doesn't suppress the warning about a real hang at that line.
+		e.warnSelfDeadlockLocked(w, g.callSite, anotherHoldMessage+"; this call has reached its deadline")
 	}
 }
 
@@ -78,8 +79,9 @@ func (e *entry) lastingBlockerLocked(w *waiter) *grant {
 	return g
 }
 
-// warnSelfDeadlockLocked logs that a waiter may be waiting for a hold that can't end until it returns.
-func (e *entry) warnSelfDeadlockLocked(w *waiter, blocker hold.CallSite) {
+// warnSelfDeadlockLocked logs that a waiter may be waiting for a hold that can't end until it returns. message is
+// for a waiter outside all holds of the lock.
+func (e *entry) warnSelfDeadlockLocked(w *waiter, blocker hold.CallSite, message string) {
 	req := &w.req
 	if req.role == hold.Standing { // a candidate or a job is meant to wait for its rivals
 		return
@@ -89,7 +91,7 @@ func (e *entry) warnSelfDeadlockLocked(w *waiter, blocker hold.CallSite) {
 	if inside == nil {
 		w.isWarnedOf = true
 		e.afterUnlockLocked(func() {
-			e.svc.WarnAboutCode(waits, anotherHoldMessage, "name", e.name, "held", blocker, "waits", waits)
+			e.svc.WarnAboutCode(waits, message, "name", e.name, "held", blocker, "waits", waits)
 		})
 		return
 	}
@@ -102,7 +104,7 @@ func (e *entry) warnSelfDeadlockLocked(w *waiter, blocker hold.CallSite) {
 
 const (
 	anotherHoldMessage = "holdfast: waiting for another hold of this process: if that holder waits for this call, pass the call its Hold.Context(); " +
-		"if it has finished, its Unlock is missing; ignore this if the holder is another request that is only slow"
+		"if the holder has finished, its Unlock is missing; ignore this if the holder is another request that is only slow"
 	itselfMessage = "holdfast: waiting for itself? this call's context derives from an earlier hold of the lock, not from the latest one: " +
 		"if the call is nested in the latest hold, use that hold's Context(); ignore this if goroutines are taking turns inside the earlier hold"
 )

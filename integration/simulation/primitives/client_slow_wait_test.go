@@ -331,3 +331,15 @@ func TestHarmlessWaitInsideAHoldHidesNoHangAtItsLine(t *testing.T) {
 		}
 	})
 }
+
+func TestWarningAtADeadlineHidesNoHangAtItsLine(t *testing.T) {
+	playWithDefaultLog(t, "", 1, func(s scene) {
+		l := s.Connect().Lock("a")
+		defer s.unlock(take(s, s.timeout(time.Second), l))
+		for i, timeout := range []time.Duration{2 * time.Second, time.Hour + time.Minute} {
+			require.ErrorIs(s, l.Do(s.timeout(timeout), nothing), context.DeadlineExceeded)
+			require.Len(s, s.logged("waiting for another hold"), i+1)
+		}
+		require.Len(s, s.logged("slow wait"), 1, "the hang is shown again after an hour")
+	})
+}
