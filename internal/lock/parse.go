@@ -114,7 +114,8 @@ func parseAcquire(list elements, line lineID) (res result) {
 	return res
 }
 
-// parseGrant parses the reply to a command that has set a lease: {…, TTL, fencing token, 1 if a writer waits}.
+// parseGrant parses the reply to a command that sets a lease, unless it is busy:
+// {…, TTL, fencing token, 1 if a writer waits}.
 func parseGrant(list elements) result {
 	res := parseHeader(list)
 	res.ttl = list.ttl(2)

@@ -36,8 +36,8 @@
 //	write.go     hands the batch to go-redis, with its timeout and its WAIT or HELLO.
 //
 // A lock's sender grows its stack to 8 KB in advance (growStack in package lock). These steps, go-redis and TLS nearly fill
-// that stack, so the steps keep their frames small by leaving other cases to separate functions. If the stack has to grow
-// again, make verify PART=stack fails.
+// that stack, so the steps keep their frames small by leaving other cases to separate functions. make verify PART=stack
+// checks that for a plain lock on a single server.
 //
 // A command is sent at once, and alone, while few batches are in flight. Further commands collect in batches that are
 // spread over the round trip, so they don't wait for a reply. A batch leaves only when go-redis has a connection for it,

@@ -16,7 +16,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// A sender's stack must not grow again after growStack of package lock. TLS has the deepest calls. Frames that are too large
+// A sender's stack must not grow again after growStack of package lock. TLS has the deepest calls, and never sends
+// inline. Frames that are too large
 // crash every run. A slow path of the allocator may crash a single run, and costs nothing on average.
 func TestCommandFitsIntoTheSendersStack(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "stack")
