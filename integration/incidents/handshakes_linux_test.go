@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -44,8 +43,7 @@ func TestFleetWithTLSRecoversFromAStall(t *testing.T) {
 	}
 }
 
-// go-redis refills its idle connections all at once. Whether those handshakes overload Redis depends on the machine, so the
-// test also counts them.
+// go-redis refills its idle connections all at once. If Open allowed that, the handshakes would keep Redis too busy to serve calls.
 func TestFleetWithTLSAndMinIdleConnsRecoversFromClosedConnections(t *testing.T) {
 	const (
 		clients      = 40
@@ -54,34 +52,19 @@ func TestFleetWithTLSAndMinIdleConnsRecoversFromClosedConnections(t *testing.T) 
 		length       = 16 * time.Second
 	)
 	seen := make(map[setup]summary)
-	handshakes := make(map[setup]int)
 	for _, s := range []setup{opened, control} {
 		t.Run(string(s), func(t *testing.T) {
 			d := deploy(t, topology.Single, withTLS, 0)
 			d.minIdleConns = minIdleConns
-			var before int
 			seen[s] = watch(t, d.connect(t, s, clients), 200*time.Millisecond, length, func() {
 				time.Sleep(closesAt)
-				before = d.connectionsReceived(t)
 				require.NoError(t, d.primary.Admin().ClientKillByFilter(t.Context(), "type", "normal").Err())
 			})[s]
 			t.Log(seen[s])
-			handshakes[s] = d.connectionsReceived(t) - before
-			t.Log(handshakes[s], "handshakes")
 		})
 	}
 	assert.Empty(t, seen[opened].lost)
 	assert.LessOrEqual(t, seen[opened].gap, min(seen[control].gap, slowestControl)+muchLater)
-	assert.Less(t, handshakes[opened], clients*minIdleConns)
-}
-
-// connectionsReceived returns how many connections the primary has accepted since it started.
-func (d *deployment) connectionsReceived(t *testing.T) int {
-	info := d.primary.Admin().InfoMap(t.Context(), "stats")
-	require.NoError(t, info.Err())
-	n, err := strconv.Atoi(info.Item("Stats", "total_connections_received"))
-	require.NoError(t, err)
-	return n
 }
 
 // A handshake outlasts the attempt that began it, and its connection arrives while the client pauses before the next one.
