@@ -130,6 +130,7 @@ func TestBothVersionsGetTurns(t *testing.T) {
 					}
 					turns := make([]int, len(clients))
 					lastTurn, longestWait := time.Now(), time.Duration(0) // of the release's client
+					previous := -1                                        // the client of the last hold
 					var all atomic.Int64
 					var wg sync.WaitGroup
 					for i := range len(clients) * callers {
@@ -137,8 +138,13 @@ func TestBothVersionsGetTurns(t *testing.T) {
 						wg.Go(func() {
 							for all.Load() < allTurns && !s.Failed() {
 								assert.NoError(s, clients[c](s.Ctx, func(context.Context) error {
-									all.Add(1)
-									if turns[c]++; c == 0 {
+									// Up to dfcf9d1d a writer's turn is one hold, and since then it can be a time slice.
+									if isSameTurn := kind == "write" && queues() && c == previous; !isSameTurn {
+										all.Add(1)
+										turns[c]++
+									}
+									previous = c
+									if c == 0 {
 										lastTurn, longestWait = time.Now(), max(longestWait, time.Since(lastTurn))
 									}
 									time.Sleep(work)
