@@ -172,10 +172,10 @@ func (v *view) certainOf(op *Op) []span {
 }
 
 // possession returns, for an acquisition, when its client requested the name that it has held ever since. Handoff and
-// re-entry within a client are local, so no caller can notice a loss before the client does. Fixed leases and
-// read-write locks always go to Redis.
+// re-entry within a client are local, so no caller can notice a loss before the client does. Fixed leases always go to
+// Redis, and so does the handoff of a read-write lock.
 func (v *view) possession(op *Op) int64 {
-	if op.Fixed || v.kind == RW || v.kind == Expirable {
+	if op.Fixed || v.kind == Expirable {
 		return op.Start
 	}
 	if v.began == nil {
@@ -197,7 +197,10 @@ func (v *view) possession(op *Op) int64 {
 			v.began[o] = o.Start
 			present := slices.DeleteFunc(latest[o.Process], func(p *Op) bool { return gone[key{p.Process, p.ID}] < o.Start })
 			for _, p := range present {
-				if p.Owner == o.Owner || gone[key{p.Process, p.ID}] <= o.End { // re-entry or local handoff
+				isReentry := p.Owner == o.Owner
+				isHandoff := v.kind != RW && gone[key{p.Process, p.ID}] <= o.End
+				joinsReaders := p.Call == Read && o.Call == Read
+				if isReentry || isHandoff || joinsReaders {
 					v.began[o] = min(v.began[o], v.began[p])
 				}
 			}
