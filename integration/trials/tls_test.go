@@ -60,7 +60,7 @@ func openWithUnused(t *testing.T, url string, n int) *holdfast.Client {
 		DialTimeout: redistest.Hang, ReadTimeout: redistest.Hang / 2, ContextTimeoutEnabled: true,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})
-	t.Cleanup(func() { assert.NoError(t, rdb.Close()) })
+	t.Cleanup(func() { assert.NoError(t, topology.CloseClient(rdb)) })
 	return clienttest.New(t, rdb)
 }
 

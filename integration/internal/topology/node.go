@@ -3,6 +3,7 @@ package topology
 import (
 	"errors"
 	"fmt"
+	"syscall"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -78,8 +79,18 @@ func (n *Node) wrap(what string, err error) error {
 	return fmt.Errorf("topology: %s %s: %w", what, n.name, err)
 }
 
+// CloseClient closes a client whose server may have restarted. Closing a TLS connection writes an alert, which fails if a
+// keep-alive has found the server gone. The connection is closed all the same.
+func CloseClient(rdb *redis.Client) error {
+	err := rdb.Close()
+	if errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET) {
+		return nil
+	}
+	return err
+}
+
 func (n *Node) close() error {
-	err := n.admin.Close()
+	err := CloseClient(n.admin)
 	if n.server.Stop() {
 		err = errors.Join(err, fmt.Errorf("%s died by itself:\n%s", n.name, n.server.LogTail()))
 	}
