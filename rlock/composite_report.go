@@ -3,29 +3,41 @@ package rlock
 import (
 	"cmp"
 	"errors"
-	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/report"
 )
 
-// reportRetry lets the call of a multi lock be logged as a slow wait since start, until end is called. The wait of a member
-// lasts for only one round, so it may never be slow. The last round has failed at m with err.
-func (l *MultiLock) reportRetry(c *compositeCall, start time.Time, m *member, err error) (end func()) {
+// reportWait lets the call of a multi lock be logged as a slow wait for m, until end is called. That wait counts from the start
+// of the call, because the call's waits for single members may all be short. blocker is the holder ID of m, or "".
+func (r *multiRound) reportWait(m *member, blocker string) (end func()) {
 	w := report.LocalWait{
-		LocalItem:   report.LocalItem{Name: m.lock.Name(), Key: m.site.Key, Kind: m.site.Kind, Since: start, Site: c.opts.CallSite},
-		Blocker:     errs.HolderIn(err),
+		LocalItem:   report.LocalItem{Name: m.lock.Name(), Key: m.site.Key, Kind: m.site.Kind, Since: r.history.start, Site: r.call.opts.CallSite},
+		Blocker:     blocker,
 		Unpublished: true,
 	}
 	if core := m.core(); core != nil {
 		w.LastError = core.LastError
-		return core.Object().Svc.Reports.BeginWait(c.ctx, w)
+		return core.Object().Svc.Reports.BeginWait(r.call.ctx, w)
 	}
-	if clients := l.clients(); len(clients) > 0 { // m is a composite or a custom Locker
-		return clients[0].Reports.BeginWait(c.ctx, w)
+	for _, other := range r.members { // m is a composite or a custom Locker, so any client will do
+		if builtin, ok := other.lock.(builtinLock); ok {
+			if clients := builtin.clients(); len(clients) > 0 {
+				return clients[0].Reports.BeginWait(r.call.ctx, w)
+			}
+		}
 	}
 	return func() {}
+}
+
+// reportAttempt is reportWait for the first round's attempt for member i. The first member reports its own wait, and a later
+// round is reported as a whole.
+func (r *multiRound) reportAttempt(i int) (end func()) {
+	if !r.call.waits || r.last == nil || r.history.rounds > 0 {
+		return func() {}
+	}
+	return r.reportWait(&r.members[i], "")
 }
 
 // reportWait makes a call that waits visible in the reports of each member's client, until end is called.

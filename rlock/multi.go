@@ -191,7 +191,7 @@ func (l *MultiLock) acquire(c compositeCall) (*Hold, error) {
 			return nil, l.wrapError(ctx, failed, err)
 		}
 		endReport()
-		endReport = l.reportRetry(&c, history.start, cmp.Or(failed, &l.members[0]), err)
+		endReport = r.reportWait(cmp.Or(failed, &l.members[0]), errs.HolderIn(err))
 		hasWaited := r.isPatient && errors.Is(err, errs.ErrNotAcquired)
 		if history.rounds > 0 && !hasWaited {
 			delay = r.backoff().After(delay)

@@ -101,7 +101,7 @@ func (r *multiRound) tryAtOnce(batch []int) (acquired int, firstErr error) {
 		}
 	}
 	for n, i := range batch {
-		h, err := asHold(calls[n].Finish(nestedContext(r.call.ctx, r.last)))
+		h, err := r.finishAttempt(i, &calls[n])
 		r.holds[i] = h
 		if errors.Is(err, errs.ErrNotAcquired) {
 			r.history.foundBusy(i)
@@ -112,4 +112,10 @@ func (r *multiRound) tryAtOnce(batch []int) (acquired int, firstErr error) {
 		}
 	}
 	return acquired, firstErr
+}
+
+// finishAttempt waits for the result of the attempt for member i.
+func (r *multiRound) finishAttempt(i int, call *lock.Call) (*Hold, error) {
+	defer r.reportAttempt(i)()
+	return asHold(call.Finish(nestedContext(r.call.ctx, r.last)))
 }

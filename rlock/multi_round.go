@@ -90,6 +90,7 @@ func (r *multiRound) useBy(batches [][]int) time.Time {
 // members at once, so that one is probably about to be free. It also decides a conflict in favor of the call that is in
 // order: a call whose lead is a later member gives way at once.
 func (r *multiRound) try(i int) error {
+	defer r.reportAttempt(i)()
 	m := r.members[i]
 	call := r.call
 	how := memberWait{tryFirst: true}

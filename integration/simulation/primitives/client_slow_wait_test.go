@@ -186,6 +186,24 @@ func TestMultiLockWhoseMembersAreNeverFreeTogetherSaysSo(t *testing.T) {
 	})
 }
 
+// Neither the wait for the first member nor the attempt for a later one lasts for 10 s of the first 15.
+func TestMultiLockThatHangsAtALaterMemberSaysSo(t *testing.T) {
+	type custom struct{ rlock.Locker }
+	for name, later := range map[string]func(c, hung *holdfast.Client) []rlock.Locker{
+		"alone":      func(_, hung *holdfast.Client) []rlock.Locker { return []rlock.Locker{hung.Lock("z")} },
+		"in a batch": func(c, hung *holdfast.Client) []rlock.Locker { return []rlock.Locker{c.Lock("b"), hung.Lock("z")} },
+		"custom":     func(_, hung *holdfast.Client) []rlock.Locker { return []rlock.Locker{custom{hung.Lock("z")}} },
+	} {
+		playWithDefaultLog(t, name, 1, func(s scene) {
+			c := s.Connect()
+			l := c.MultiLock(append(later(c, s.silenced(time.Minute)[0]), c.Lock("a"))...)
+			first := s.lock(s.Connect().Lock("a"))
+			time.AfterFunc(9*time.Second, func() { assert.NoError(s, first.Unlock(s.Ctx)) })
+			s.requireSaysSo(`slow wait.* name=z`, func(ctx context.Context) error { return l.Do(ctx, nothing) })
+		})
+	}
+}
+
 func TestLoggerLearnsThatASemaphoreIsNotReentrant(t *testing.T) {
 	play(t, func(s scene) {
 		sem := onePermit(s.client("app"))
