@@ -102,6 +102,16 @@ func (e *entry) warnSelfDeadlockLocked(w *waiter, blocker hold.CallSite, message
 	})
 }
 
+// isExplainedLocked reports whether a warning of the last hour says what w waits for. That warning may have been about an
+// earlier call at the same line.
+func (e *entry) isExplainedLocked(w *waiter) bool {
+	if !w.isWarnedOf || e.lastingBlockerLocked(w) == nil {
+		return false
+	}
+	line := w.req.callSite.String()
+	return !e.svc.Repeats.IsDue(anotherHoldMessage, line) || !e.svc.Repeats.IsDue(itselfMessage, line)
+}
+
 const (
 	anotherHoldMessage = "holdfast: waiting for another hold of this process: if that holder waits for this call, pass the call its Hold.Context(); " +
 		"if the holder has finished, its Unlock is missing; ignore this if the holder is another request that is only slow"

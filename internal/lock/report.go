@@ -5,7 +5,6 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/report"
-	"github.com/holdfast-go/holdfast/internal/slip"
 )
 
 var (
@@ -35,8 +34,7 @@ func (e *entry) reportWaits(s *report.Snapshot) {
 	}
 	waiters := e.active.waiters.list()
 	for _, w := range waiters {
-		isWarningRecent := w.isWarnedOf && s.Now.Sub(w.req.start) < slip.RepeatInterval
-		if isWarningRecent && e.lastingBlockerLocked(w) != nil {
+		if e.isExplainedLocked(w) {
 			s.Explain(e.id.key, w.req.callSite)
 		}
 		isStuckTry := !w.req.blocks && s.Now.Sub(w.req.start) >= report.Stuck // as with a long command timeout

@@ -361,3 +361,14 @@ func TestWarningAtADeadlineHidesNoHangAtItsLine(t *testing.T) {
 		require.Len(s, s.logged("slow wait"), 1, "the hang is shown again after an hour")
 	})
 }
+
+func TestHangWhoseWarningWasSuppressedIsShownWhenTheHourEnds(t *testing.T) {
+	playWithDefaultLog(t, "", 1, func(s scene) {
+		l := s.Connect().Lock("a")
+		defer s.unlock(s.lock(l))
+		for records, wait := range []time.Duration{59 * time.Minute, 2 * time.Minute} {
+			require.ErrorIs(s, l.Do(s.Ctx, nothing, holdfast.Wait(wait)), holdfast.ErrNotAcquired)
+			require.Len(s, s.logged(""), records+1)
+		}
+	})
+}
