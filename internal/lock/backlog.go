@@ -33,7 +33,7 @@ func (e *entry) canHandOffByUpdateLocked(now time.Time, w *waiter) bool {
 // newHandoffLocked makes a command that confirms the pending releases and stores the next hold, or returns nil. It isn't
 // an attempt, so the line keeps its ticket and its schedule.
 func (e *entry) newHandoffLocked(now time.Time) *command {
-	// The waiter needs a spare round trip: if nobody takes its own handoff, its release takes two.
+	// A waiter with a spare round trip goes first: if nobody takes its own handoff, its release takes two.
 	w := e.successorLocked(now, func() time.Duration { return e.needBeforeAcquireLocked() + e.svc.Runner.RoundTrip() })
 	if w == nil || !e.canHandOffByUpdateLocked(now, w) {
 		return nil

@@ -56,6 +56,11 @@ func TestFixedLeasePassesWithOneCommand(t *testing.T) {
 			},
 		},
 		{
+			name:  "also if its caller has yet to notice that",
+			given: passing,
+			steps: []step{{"reply ok canceled=b", "release #1", "claim=uncertain pending=[release]", "lock b: canceled"}},
+		},
+		{
 			name:  "the next of the backlog replaces a canceled caller",
 			given: "lock a lease=10s; lock b lease=10s; lock c lease=10s; sleep 11ms; reply ok; unlock a; cancel b",
 			steps: []step{{"reply ok", "", heldByOne, "lock c: ok; unlock a: ok"}},

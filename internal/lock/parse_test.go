@@ -43,6 +43,11 @@ func TestEachKindOfReplyIsParsed(t *testing.T) {
 			[]any{busy, zero, second, 2 * second, one, "a:b"},
 			result{code: codeBusy, ttl: s, heldFor: 2 * s, holderID: "a:b", writerWaits: true},
 		},
+		"behind a writer of a free lock": {
+			cmdAcquire, lineReaders,
+			[]any{busy, zero, second, zero, one},
+			result{code: codeBusy, ttl: s, heldFor: s, writerWaits: true},
+		},
 		"fair": {
 			cmdAcquire, lineFair,
 			[]any{busy, zero, second, "", "a:b", []any{"c:d"}},

@@ -39,6 +39,7 @@ import (
 //	reply ok                 finish the command in flight; see scenarioReplies and scenarioErrors.
 //	                         The option ttl=<duration> defaults to the command's lease. The others are
 //	                         writer=waits, place=<place in the queue of clients>, subscribers=1|2, head=<ticket> and missing=<ticket>
+//	reply ok canceled=a      cancel a, and handle the reply before that call notices
 //	notify #1                notify the waiter with that ticket; notify name publishes on the lock's channel
 //	sleep 1s                 let time pass; the sender decides only at its end
 //	force                    ForceUnlock of this client has removed its holder ID
@@ -288,6 +289,9 @@ func (r *scenarioRun) reply(name string, opts eventOptions) {
 		res.missing = strings.Fields(strings.Replace(opts["missing"], "#", "c:go:", 1))
 	}
 	e.lock()
+	if caller := opts["canceled"]; caller != "" { // the reply is handled before that caller can leave its line
+		r.cancels[caller]()
+	}
 	defer e.unlock()
 	e.handleReplyLocked(time.Now(), c, reply, res)
 }

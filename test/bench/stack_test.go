@@ -17,8 +17,8 @@ import (
 )
 
 // A sender's stack must not grow again after growStack of package lock. TLS has the deepest calls, and never sends
-// inline. Frames that are too large
-// crash every run. A slow path of the allocator may crash a single run, and costs nothing on average.
+// inline. Frames that are too large crash every run. A slow path of the allocator may crash a single run, and costs
+// nothing on average.
 func TestCommandFitsIntoTheSendersStack(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "stack")
 	build := exec.CommandContext(t.Context(), "go", "build", "-o", program, "./testdata/stack")
