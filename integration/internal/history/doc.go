@@ -45,8 +45,8 @@
 // one that was extended furthest.
 //
 // Inside the window, a hold whose acquisition started before the event ended is not certain, so two clients may hold
-// the lock. The same applies to holds derived from it without a command to Redis, by re-entry or local handoff.
-// Nothing else is excused:
+// the lock. The same applies to holds derived from it without a command to Redis, by re-entry or local handoff, and to
+// readers that join it within a time slice of the event. Nothing else is excused:
 //
 //   - A name has no window if it was neither held when the event started nor requested before it ended. Holds acquired
 //     afterwards exclude each other immediately.

@@ -171,6 +171,9 @@ func (v *view) certainOf(op *Op) []span {
 	return all
 }
 
+// longestSlice is how long after a confirmed command a reader may join those of its client in memory.
+const longestSlice = 200 * time.Millisecond
+
 // possession returns, for an acquisition, when its client requested the name that it has held ever since. Handoff and
 // re-entry within a client are local, so no caller can notice a loss before the client does. Fixed leases always go to
 // Redis, and so does the handoff of a read-write lock.
@@ -200,8 +203,10 @@ func (v *view) possession(op *Op) int64 {
 				isReentry := p.Owner == o.Owner
 				isHandoff := v.kind != RW && gone[key{p.Process, p.ID}] <= o.End
 				joinsReaders := p.Call == Read && o.Call == Read
-				if isReentry || isHandoff || joinsReaders {
+				if isReentry || isHandoff {
 					v.began[o] = min(v.began[o], v.began[p])
+				} else if joinsReaders {
+					v.began[o] = min(v.began[o], max(v.began[p], o.Start-int64(longestSlice)))
 				}
 			}
 			latest[o.Process] = append(present, o)
