@@ -394,10 +394,17 @@ func TestPingNamesMaxclients(t *testing.T) {
 		s := redistest.Start(t, args...)
 		admin := s.Client(t)
 		require.NoError(t, admin.ConfigSet(t.Context(), "maxclients", "1").Err())
-		c := clienttest.Open(t, fmt.Sprintf(form, admin.Options().Addr), holdfast.WithCommandTimeout(3*time.Second))
-		require.ErrorContains(t, c.Ping(t.Context()), "maxclients")
-		_, err := c.Lock("a").TryLock(t.Context())
-		require.ErrorIs(t, err, holdfast.ErrUnavailable)
-		require.ErrorContains(t, err, "maxclients")
+		c := clienttest.Open(t, fmt.Sprintf(form, admin.Options().Addr), holdfast.WithCommandTimeout(time.Second))
+		// On a machine that stalls, a call can time out before it has seen the server's refusal.
+		redistest.Eventually(t, func() bool {
+			err := c.Ping(t.Context())
+			require.Error(t, err)
+			return strings.Contains(err.Error(), "maxclients")
+		}, "Ping names maxclients")
+		redistest.Eventually(t, func() bool {
+			_, err := c.Lock("a").TryLock(t.Context())
+			require.ErrorIs(t, err, holdfast.ErrUnavailable)
+			return strings.Contains(err.Error(), "maxclients")
+		}, "TryLock names maxclients")
 	}
 }

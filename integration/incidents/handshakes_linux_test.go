@@ -44,6 +44,7 @@ func TestFleetWithTLSRecoversFromAStall(t *testing.T) {
 }
 
 // go-redis refills its idle connections all at once. If Open allowed that, the handshakes would keep Redis too busy to serve calls.
+// A fast machine may recover anyway, so a test of package dial checks the setting itself.
 func TestFleetWithTLSAndMinIdleConnsRecoversFromClosedConnections(t *testing.T) {
 	const (
 		clients      = 40

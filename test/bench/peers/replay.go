@@ -54,6 +54,11 @@ func compareReplays(ctx context.Context, jobs []replayJob, out string) error {
 	if err := errors.Join(err, d.Close()); err != nil {
 		return err
 	}
+	return p.write(out)
+}
+
+// write writes the section to the folder out, or prints its table if out is empty.
+func (p replayPage) write(out string) error {
 	text, err := render(replayText, p)
 	if err != nil {
 		return err

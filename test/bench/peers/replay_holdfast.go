@@ -15,10 +15,10 @@ import (
 
 // playHoldfast runs s with new holdfast clients, as JVM.Play does with Redisson. It fails if a request has any error
 // but a timed-out wait.
-func playHoldfast(ctx context.Context, url string, s redisson.Schedule) ([]redisson.Outcome, error) {
+func playHoldfast(ctx context.Context, url string, s redisson.Schedule, options ...holdfast.Option) ([]redisson.Outcome, error) {
 	var clients []*holdfast.Client
 	for range s.Clients {
-		c, err := holdfast.Open(url)
+		c, err := holdfast.Open(url, options...)
 		if err != nil {
 			return nil, err
 		}

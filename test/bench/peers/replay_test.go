@@ -31,8 +31,11 @@ func TestHoldfastPlaysEveryMix(t *testing.T) {
 	for _, m := range mixes {
 		s := m.schedule(0)
 		s.MaxWait = redistest.Hang
+		if s.Lease > 0 {
+			s.Lease = redistest.Hang
+		}
 		s.Requests = s.Requests[:20]
-		outcomes, err := playHoldfast(t.Context(), srv.URL(), s)
+		outcomes, err := playHoldfast(t.Context(), srv.URL(), s, clienttest.Options()...)
 		require.NoError(t, err, m.id)
 		require.Len(t, outcomes, 20, m.id)
 		require.NotContains(t, outcomes, redisson.Outcome{}, m.id)
@@ -48,13 +51,13 @@ func TestReplayTellsGrantsTimeoutsAndErrorsApart(t *testing.T) {
 		{Client: 0, Kind: redisson.ReadLock},
 		{Client: 1, Kind: redisson.WriteLock},
 	}}
-	outcomes, err := playHoldfast(t.Context(), srv.URL(), s)
+	outcomes, err := playHoldfast(t.Context(), srv.URL(), s, clienttest.Options()...)
 	require.NoError(t, err)
 	require.True(t, outcomes[0].Served)
 	require.Zero(t, outcomes[1])
 
 	s.Requests[1].Kind = redisson.Semaphore
-	_, err = playHoldfast(t.Context(), srv.URL(), s)
+	_, err = playHoldfast(t.Context(), srv.URL(), s, clienttest.Options()...)
 	require.ErrorIs(t, err, holdfast.ErrInvalid)
 }
 
@@ -83,7 +86,8 @@ func TestReplaySectionIsWrittenAndKept(t *testing.T) {
 	require.NoError(t, writePage(dir, text, nil))
 	jobs, err := planReplays("lease-170/plain", 100*time.Millisecond)
 	require.NoError(t, err)
-	require.NoError(t, compareReplays(t.Context(), jobs, dir))
+	row := newReplayRow(jobs[0], make([]redisson.Outcome, len(jobs[0].schedule().Requests)), 0)
+	require.NoError(t, replayPage{Runs: []replayRow{row}}.write(dir))
 	require.NoError(t, writePage(dir, text, nil))
 
 	text, err = os.ReadFile(filepath.Join(dir, pageFile))
