@@ -71,7 +71,7 @@ type Info struct {
 	// holdfast without the queue, and clients without the ACL permissions for it.
 	QueuedClients int
 	// Writers and Readers list the waiters for a read-write lock. All waiting writers of a client share one element, and
-	// so do its readers. Redisson's waiters are not included.
+	// so do its readers. Redisson's waiters are not included. Both are sorted by Owner, which isn't the order of service.
 	Writers, Readers []Waiter
 	// Value is the count of a semaphore, latch or counter. Expired permits count as free. An expirable semaphore that is
 	// used only with WithLimit stores no count: its Type is "none", and its Value is 0.

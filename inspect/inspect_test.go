@@ -129,6 +129,18 @@ func TestInspectReadsRedisson(t *testing.T) {
 				require.Equal(t, "go:2", i.Readers[0].Owner)
 			},
 		},
+		"waiters whose heartbeats are in another order": {
+			keys: []string{
+				"hset @ mode write " + java1 + ":write 1", "pexpire @ 7200000",
+				"zadd {@}:holdfast:writers " + in(2*time.Hour) + " go:1 " + in(time.Hour) + " go:2",
+				"zadd {@}:holdfast:readers " + in(2*time.Hour) + " go:3 " + in(time.Hour) + " go:4",
+			},
+			kind: holdfast.KindRWLock, summary: "read-write lock, written by " + java1 + ", 4 waiting, expires in 2h0m0s",
+			check: func(i holdfast.Info) {
+				require.Equal(t, "go:1", i.Writers[0].Owner)
+				require.Equal(t, "go:3", i.Readers[0].Owner)
+			},
+		},
 		"writer that reads": {
 			keys: []string{"hset @ mode write " + java1 + " 1 " + java1 + ":write 2", "pexpire @ 14400000", "set {@}:" + java1 + ":rwlock_timeout:1 1 px 7200000"},
 			kind: holdfast.KindRWLock, summary: "read-write lock, written by " + java1 + " (2 times), who reads too, expires in 4h0m0s",

@@ -163,6 +163,8 @@ func waiters(flat []string, now int64) (ws []Waiter) {
 			ws = append(ws, Waiter{Owner: flat[n], Until: time.UnixMilli(until), Alive: until > now})
 		}
 	}
+	// Redis orders them by expiry, which every heartbeat changes.
+	slices.SortFunc(ws, func(a, b Waiter) int { return strings.Compare(a.Owner, b.Owner) })
 	return ws
 }
 

@@ -4,6 +4,8 @@ import (
 	"context"
 	"iter"
 	"reflect"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/core"
@@ -78,6 +80,7 @@ func same(a, b Info) bool {
 		i.Writers = cloned(i.Writers, func(w *Waiter) { w.Until = time.Time{} })
 		i.Readers = cloned(i.Readers, func(w *Waiter) { w.Until = time.Time{} })
 		i.Permits = cloned(i.Permits, func(p *Permit) { p.Expires = time.Time{} })
+		slices.SortFunc(i.Permits, func(a, b Permit) int { return strings.Compare(a.ID, b.ID) }) // a renewal reorders them
 		return i
 	}
 	return reflect.DeepEqual(normalize(a), normalize(b))
