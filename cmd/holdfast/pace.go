@@ -24,7 +24,10 @@ const (
 	failoverAddr = "FailoverClient"
 )
 
-var setsReadTimeout = regexp.MustCompile(`[?&]read_timeout=[^&]`)
+var (
+	setsReadTimeout = regexp.MustCompile(`[?&]read_timeout=[^&]`)
+	minIdleConns    = regexp.MustCompile(`([?&](?:pipeline_)?min_idle_conns=)\d+`)
+)
 
 // pace is how long a server takes for a new connection, and for one reply on it. It is zero if the server doesn't reply.
 type pace struct{ connect, reply time.Duration }
@@ -40,7 +43,7 @@ type probe struct {
 
 // newProbe returns a probe, which the caller must close. It doesn't contact Redis.
 func newProbe(url string) (*probe, error) {
-	rdb, err := holdfast.Dial(url)
+	rdb, err := holdfast.Dial(minIdleConns.ReplaceAllString(url, "${1}0")) // go-redis would open those at once
 	if err != nil {
 		return nil, err
 	}

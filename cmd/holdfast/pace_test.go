@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 )
 
@@ -31,4 +32,14 @@ func TestSlowSentinelCountsAsASlowReply(t *testing.T) {
 		p := &probe{dial: dial, addrs: []string{failoverAddr}}
 		require.Equal(t, pace{connect: sentinelReplies*sentinel + primary, reply: sentinel - primary}, p.measure(t.Context()))
 	})
+}
+
+func TestProbeOpensNoIdleConnections(t *testing.T) {
+	p, err := newProbe("rediss://127.0.0.1:1?min_idle_conns=8&pipeline_min_idle_conns=8&read_timeout=7s")
+	require.NoError(t, err)
+	defer p.close()
+	o := p.rdb.(*redis.Client).Options()
+	require.Zero(t, o.MinIdleConns)
+	require.Zero(t, o.PipelineMinIdleConns)
+	require.Equal(t, 7*time.Second, p.readTimeout)
 }
