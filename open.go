@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
-// Open returns a Client with its own go-redis client, which [Client.Close] closes. It doesn't contact Redis. The URL
+// Open returns a Client with its own go-redis client, which [Client.Close] closes. It doesn't wait for Redis. The URL
 // has one of these forms:
 //
 //	redis://[user:password@]host:port/db
@@ -42,7 +42,7 @@ import (
 //   - max_active_conns limits all connections to a server except the one for pub/sub, unless you set
 //     pipeline_pool_size.
 //   - With TLS, min_idle_conns and pipeline_min_idle_conns are validated and then ignored, because their handshakes
-//     can overload Redis after a restart.
+//     can overload Redis when a fleet loses its connections.
 //   - read_only, route_by_latency and route_randomly matter only to [Dial].
 //
 // The maintenance notifications of go-redis are off, because they would raise the read timeout to 10 s. Closing a
@@ -74,7 +74,7 @@ func Open(url string, opts ...Option) (*Client, error) {
 	return c, nil
 }
 
-// Dial returns a go-redis client for a URL of the form that [Open] accepts. It doesn't contact Redis. Use it if you
+// Dial returns a go-redis client for a URL of the form that [Open] accepts. It doesn't wait for Redis. Use it if you
 // also need Redis for your own commands: pass the result to [New], and close it after the holdfast client.
 //
 // Unlike in Open, dial_timeout and read_timeout have the defaults of go-redis, 5 s each. That leaves no time for a

@@ -34,7 +34,7 @@ func (c Defaults) setName(ctx context.Context, conn *redis.Conn) error {
 	return err // a delayed reply could be mistaken for that of the next command
 }
 
-// NewClient returns a go-redis client for a URL. It doesn't contact Redis. It returns ErrInvalid if the URL or a
+// NewClient returns a go-redis client for a URL. It doesn't wait for Redis. It returns ErrInvalid if the URL or a
 // certificate file that it names is invalid.
 func NewClient(url string, c Defaults) (redis.UniversalClient, error) {
 	u, err := ParseURL(url)
