@@ -48,6 +48,11 @@ func TestFixedLeasePassesWithOneCommand(t *testing.T) {
 			},
 		},
 		{
+			name:  "and fails even if the next hold ends at once",
+			given: passing + "; try c",
+			steps: []step{{"reply ok + unlock b", "release #1", "claim=uncertain pending=[release]", "lock b: ok; try c: ErrNotAcquired; unlock a: ok"}},
+		},
+		{
 			name:  "if the backlog is canceled, Unlock waits for the release",
 			given: passing + "; cancel b",
 			steps: []step{

@@ -44,6 +44,8 @@ import (
 //	sleep 1s                 let time pass; the sender decides only at its end
 //	force                    ForceUnlock of this client has removed its holder ID
 //	close                    close the client
+//
+// The sender decides after each event, but not between events that are joined with " + ".
 type scenario struct {
 	name  string
 	given string // events to run first without checks, separated by semicolons
@@ -154,8 +156,10 @@ func newScenarioRun(t *testing.T, s *fakeRedis) *scenarioRun {
 // step runs an event, lets the sender decide, and returns what happened.
 func (r *scenarioRun) step(event string) step {
 	got, e := step{event: event}, r.entry
-	r.apply(event)
-	synctest.Wait()
+	for part := range strings.SplitSeq(event, " + ") {
+		r.apply(part)
+		synctest.Wait()
+	}
 	if r.inFlight == nil {
 		e.lock()
 		c, _ := e.nextCommandLocked(time.Now())
@@ -289,10 +293,10 @@ func (r *scenarioRun) reply(name string, opts eventOptions) {
 		res.missing = strings.Fields(strings.Replace(opts["missing"], "#", "c:go:", 1))
 	}
 	e.lock()
+	defer e.unlock()
 	if caller := opts["canceled"]; caller != "" { // the reply is handled before that caller can leave its line
 		r.cancels[caller]()
 	}
-	defer e.unlock()
 	e.handleReplyLocked(time.Now(), c, reply, res)
 }
 

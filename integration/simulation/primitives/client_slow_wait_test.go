@@ -97,6 +97,23 @@ var obstacles = map[string]func(s scene, b blockable) (p process, want string){
 		}
 		return p, `slow wait.* cause=.*NOREPLICAS`
 	},
+	"Redis refuses the call, but serves reads": func(s scene, _ blockable) (p process, _ string) {
+		for i := range s.Servers {
+			proxy, rdb := s.DialVia(i, bubble.RoundTrip)
+			proxy.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.Refusal(noReplicas)})
+			c := s.Client(rdb)
+			p = append(p, c)
+			var reading sync.WaitGroup
+			s.Cleanup(reading.Wait)
+			reading.Go(func() {
+				for range 200 {
+					time.Sleep(100 * time.Millisecond)
+					assert.NoError(s, bubble.ErrOf(c.Lock("other").IsLocked(context.Background())))
+				}
+			})
+		}
+		return p, `slow wait.* cause=.*NOREPLICAS`
+	},
 	"Redis is down": func(s scene, _ blockable) (process, string) {
 		p := s.Process(bubble.RoundTrip)
 		cutOff(s, p)

@@ -154,6 +154,9 @@ func TestHandoffWithoutAReplyIsNoBusyLock(t *testing.T) {
 		s.Link(c).Silence()
 		unlocked := asyncErr(func() error { return h.Unlock(s.Ctx) })
 		time.Sleep(bubble.RoundTrip)
+		hurried := k.lock(c).Do(s.timeout(bubble.RoundTrip), nothing)
+		require.ErrorIs(s, hurried, context.DeadlineExceeded)
+		require.NotContains(s, hurried.Error(), "not acquired", "the last busy reply was about the hold that has ended")
 		for _, err := range []error{bubble.ErrOf(k.lock(c).TryLock(s.Ctx)), earlier.result()} {
 			require.ErrorIs(s, err, holdfast.ErrUnavailable)
 			require.NotErrorIs(s, err, holdfast.ErrNotAcquired)
