@@ -10,13 +10,10 @@ import (
 )
 
 // reportWait lets the call of a multi lock be logged as a slow wait for m, until end is called. That wait counts from the start
-// of the call, because the call's waits for single members may all be short. blocker is the holder ID of m, or "".
-func (r *multiRound) reportWait(m *member, blocker string) (end func()) {
-	w := report.LocalWait{
-		LocalItem:   report.LocalItem{Name: m.lock.Name(), Key: m.site.Key, Kind: m.site.Kind, Since: r.history.start, Site: r.call.opts.CallSite},
-		Blocker:     blocker,
-		Unpublished: true,
-	}
+// of the call, because the call's waits for single members may all be short. w has further details.
+func (r *multiRound) reportWait(m *member, w report.LocalWait) (end func()) {
+	w.LocalItem = report.LocalItem{Name: m.lock.Name(), Key: m.site.Key, Kind: m.site.Kind, Since: r.history.start, Site: r.call.opts.CallSite}
+	w.Unpublished = true
 	if core := m.core(); core != nil {
 		w.LastError = core.LastError
 		return core.Object().Svc.Reports.BeginWait(r.call.ctx, w)
@@ -37,7 +34,13 @@ func (r *multiRound) reportAttempt(i int) (end func()) {
 	if !r.call.waits || r.last == nil || r.history.rounds > 0 {
 		return func() {}
 	}
-	return r.reportWait(&r.members[i], "")
+	// A member that replies promptly isn't to blame for a long wait for the first one.
+	return r.reportWait(&r.members[i], report.LocalWait{NotBefore: r.since.Add(report.Slow)})
+}
+
+// reportRetry is reportWait for the rounds after r, which has failed at m with err.
+func (r *multiRound) reportRetry(m *member, err error) (end func()) {
+	return r.reportWait(m, report.LocalWait{Blocker: errs.HolderIn(err)})
 }
 
 // reportWait makes a call that waits visible in the reports of each member's client, until end is called.

@@ -191,7 +191,7 @@ func (l *MultiLock) acquire(c compositeCall) (*Hold, error) {
 			return nil, l.wrapError(ctx, failed, err)
 		}
 		endReport()
-		endReport = r.reportWait(cmp.Or(failed, &l.members[0]), errs.HolderIn(err))
+		endReport = r.reportRetry(cmp.Or(failed, &l.members[0]), err)
 		hasWaited := r.isPatient && errors.Is(err, errs.ErrNotAcquired)
 		if history.rounds > 0 && !hasWaited {
 			delay = r.backoff().After(delay)

@@ -45,6 +45,9 @@ func (c *calls) ReportWaits(s *Snapshot) {
 	hasSlow := make(map[string]bool)
 	for e := c.waiting.Front(); e != nil; e = e.Next() {
 		w := e.Value.(*LocalWait)
+		if s.Now.Before(w.NotBefore) {
+			continue
+		}
 		if s.IsSlow(w.Since) || hasSlow[w.Key] {
 			hasSlow[w.Key] = true
 			s.AddWait(*w)

@@ -50,6 +50,8 @@ type LocalWait struct {
 	Behind bool
 	// Unpublished means that it is only logged, and left out of the report.
 	Unpublished bool
+	// NotBefore hides a wait of BeginWait until that time, however early Since is.
+	NotBefore time.Time
 	// LastError returns the error of the call's latest command, or nil if that got a reply. It may be nil.
 	LastError func() error
 	// Fail makes the call return err, if it still waits. It is nil unless the call waits for a lock.

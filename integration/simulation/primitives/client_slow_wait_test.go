@@ -221,6 +221,25 @@ func TestMultiLockThatHangsAtALaterMemberSaysSo(t *testing.T) {
 	}
 }
 
+func TestMultiLockBlamesNoFreeMemberForItsWait(t *testing.T) {
+	play(t, func(s scene) {
+		c := s.client("app")
+		first := s.lock(s.Connect().Lock("a"))
+		time.AfterFunc(3500*time.Millisecond, func() { assert.NoError(s, first.Unlock(s.Ctx)) })
+		require.NoError(s, c.MultiLock(c.Lock("a"), slowToTry{c.Lock("free")}).Do(s.Ctx, nothing))
+		require.Len(s, s.logged("slow wait"), 1)
+		require.Empty(s, s.logged("name=free"))
+	})
+}
+
+// slowToTry is a lock whose attempt takes almost a second.
+type slowToTry struct{ rlock.Locker }
+
+func (l slowToTry) TryLock(ctx context.Context, opts ...rlock.Option) (*rlock.Hold, error) {
+	time.Sleep(900 * time.Millisecond)
+	return l.Locker.TryLock(ctx, opts...)
+}
+
 func TestLoggerLearnsThatASemaphoreIsNotReentrant(t *testing.T) {
 	play(t, func(s scene) {
 		sem := onePermit(s.client("app"))
