@@ -16,8 +16,7 @@ verify: ## run every check; PART="lint faults" selects parts, and LONG=1 their l
 	@scripts/verify.sh $(PART)
 
 compat: ## check compatibility with earlier releases: API, flags, JSON, stored data, mixed versions
-	@scripts/test.sh --setup
-	@scripts/compat.sh
+	@scripts/verify.sh compat
 
 bench: ## measure speed; PART is client (default), peers (other libraries), load, replay (beside Redisson), fleet, cost, compile, redisson or trials; see scripts/bench.sh
 	@scripts/bench.sh $(PART)
