@@ -26,6 +26,7 @@ releases=(
   8b24ce36dbcb526c26d7aeb16351112aabe920e0
   ed66b60f8822ff0d4b2b8c18f5425dc8cd8d95af
   dfcf9d1d39361f67ac2577bb5f595b5c9d0c912d
+  6dead38a5c874d33a5b89017dce02d76b2edd96f
 )
 case $* in
   '') ;;
