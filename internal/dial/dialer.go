@@ -24,9 +24,10 @@ type dialer struct {
 	hosts  []string    // those in the URL, for which any server may have its certificate
 	scheme schemeCheck
 
-	slowHandshake slowHandshake
-	finished      finishedByAddr
-	checksIdle    bool // see checked_unix.go
+	slowHandshake  slowHandshake
+	finished       finishedByAddr
+	checksIdle     bool // see checked_unix.go
+	setsAckTimeout bool // see stall.go
 }
 
 func newDialer(u *URL) (*dialer, error) {
@@ -154,7 +155,7 @@ func loadClientCertificate(cfg *tls.Config, f TLS) error {
 	}
 	// Reload the pair for every connection, because certificates are often short-lived.
 	cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		pair, err := tls.LoadX509KeyPair(f.CertFile, f.KeyFile)
+		pair, err := loadKeyPair(f.CertFile, f.KeyFile)
 		if err != nil {
 			return nil, errs.Invalid("tls_cert_file %q and tls_key_file %q are not a valid key pair: %v", f.CertFile, f.KeyFile, err)
 		}

@@ -2,7 +2,6 @@ package dial
 
 import (
 	"crypto/x509"
-	"os"
 	"sync/atomic"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -17,7 +16,7 @@ type rootsFile struct {
 
 // load reads the file. After an error the last good roots stay.
 func (f *rootsFile) load() error {
-	pem, err := os.ReadFile(f.path)
+	pem, err := readPEM(f.path)
 	if err != nil {
 		return errs.Invalid("tls_ca_file can't be read: %v", err)
 	}
