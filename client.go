@@ -85,7 +85,8 @@ type Client struct {
 // New returns a Client that uses rdb. It doesn't contact Redis or change rdb. Close rdb after the Client. If a URL can
 // describe your connection, prefer [Open], which needs none of these settings:
 //
-//   - ReadTimeout: 1.5 s, which is half of the default [WithCommandTimeout].
+//   - ReadTimeout: 1.5 s, which is half of the default [WithCommandTimeout]. In a fleet with TLS, set 5 s together with
+//     WithCommandTimeout(10*time.Second), or a short stall can become an outage; see docs/setup.md#a-stall-with-tls.
 //   - ContextTimeoutEnabled. Without it, disable MaintNotificationsConfig, which raises the timeouts and leaves no time
 //     for a retry.
 //   - DialerRetries: 1. DialTimeout: 3 s, but 15 s with TLS on a single server or under Sentinel. For a cluster with
@@ -150,6 +151,7 @@ func newClient(rdb redis.UniversalClient, owned io.Closer, sentinels checkup.Sen
 		Sharding:        set.sharding,
 		Replicas:        set.replicas,
 		ReadTimeout:     set.readTimeout(),
+		StallTimeout:    set.stallTimeout,
 		ReplicaTimeout:  s.CommandTimeout,
 		ShedAbove:       set.shedAbove,
 		OnQueued:        s.EmitHeldBack,
@@ -162,7 +164,7 @@ func newClient(rdb redis.UniversalClient, owned io.Closer, sentinels checkup.Sen
 	if !s.Runner.MayShard {
 		sharded = nil
 	}
-	hub = pubsub.New(rdb, sharded, s.Tasks, s.Log)
+	hub = pubsub.New(rdb, sharded, transport.HubTasks{Group: s.Tasks, StallTimeout: set.stallTimeout}, s.Log)
 	if set.idle > 0 {
 		hub.SetIdleTimeout(set.idle)
 	}

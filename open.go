@@ -34,7 +34,7 @@ import (
 // bare number means seconds.
 //
 //   - read_timeout defaults to half of [WithCommandTimeout], but at least 500 ms. To wait longer, raise that option
-//     too.
+//     too. With TLS on Linux, the default is 5 s unless you set that option; see docs/setup.md#a-stall-with-tls.
 //   - dial_timeout defaults to the command timeout. Unless you set it, or a max_active_conns below 10, a TLS handshake
 //     may go on for 15 s, which a large fleet needs after a stall. On a cluster, a dial then lasts at least 3 s, and a
 //     handshake can outlast its dial. The connection of such a handshake waits up to 10 s for the next dial, and
@@ -62,7 +62,16 @@ func Open(url string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	rdb, err := dial.NewClient(url, dial.Defaults{DialTimeout: set.svc.CommandTimeout, ReadTimeout: set.readTimeout(), Name: set.label, Private: true})
+	if !set.hasCommandTimeout {
+		set.stallTimeout = dial.StallTimeout(u, set.svc.Lease)
+	}
+	rdb, err := dial.NewClient(url, dial.Defaults{
+		DialTimeout:  set.svc.CommandTimeout,
+		ReadTimeout:  set.readTimeout(),
+		StallTimeout: set.stallTimeout,
+		Name:         set.label,
+		Private:      true,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -78,8 +87,8 @@ func Open(url string, opts ...Option) (*Client, error) {
 // also need Redis for your own commands: pass the result to [New], and close it after the holdfast client.
 //
 // Unlike in Open, dial_timeout and read_timeout have the defaults of go-redis, 5 s each. That leaves no time for a
-// retry, so put read_timeout=1500ms in the URL. Maintenance notifications have the default of go-redis too. As with
-// Open, closing a connection discards its unsent data.
+// retry, so put read_timeout=1500ms in the URL, or in a fleet with TLS pass WithCommandTimeout(10*time.Second) to New.
+// Maintenance notifications have the default of go-redis too. As with Open, closing a connection discards its unsent data.
 //
 // min_idle_conns and pipeline_min_idle_conns apply with TLS too, where a fleet should avoid them; see
 // docs/setup.md#connections.

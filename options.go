@@ -50,6 +50,9 @@ type settings struct {
 
 	withoutReports bool
 	breakDeadlocks bool
+
+	hasCommandTimeout bool          // from WithCommandTimeout
+	stallTimeout      time.Duration // see transport.Config; only Open sets it
 }
 
 // parseOptions applies opts to the defaults.
@@ -138,6 +141,9 @@ func WithFairTimeout(d time.Duration) Option {
 // at least 500 ms, and at least 500 ms longer than the timeout of [WithReplicas]. Set the ReadTimeout of your own
 // go-redis client likewise, because its default of 5 s leaves no time for a retry.
 //
+// With TLS on Linux, Open waits 5 s for a reply unless you set this option. So in a fleet with TLS, omit the option or
+// set at least 10 s; see docs/setup.md#a-stall-with-tls.
+//
 // Time in the client's queue doesn't count while Redis keeps replying to earlier commands. Under a CPU limit, calls can
 // fail with [ErrUnavailable] although Redis is idle; raise that limit or d. Renewals have a longer timeout, half of the
 // remaining lease.
@@ -145,7 +151,10 @@ func WithCommandTimeout(d time.Duration) Option {
 	if d < time.Millisecond || d > time.Minute {
 		return invalidOption("WithCommandTimeout(%v): the timeout must be between 1ms and 1m", d)
 	}
-	return validOption(func(s *settings) { s.svc.CommandTimeout = d })
+	return validOption(func(s *settings) {
+		s.svc.CommandTimeout = d
+		s.hasCommandTimeout = true
+	})
 }
 
 // WithPollFallback sets how long a waiter waits for a notification before it polls Redis. This limits the delay

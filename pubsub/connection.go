@@ -78,7 +78,7 @@ func (l *link) next(now time.Time) (verb string, commands [][]string, sleep time
 
 	c := l.conn
 	// The probe's timeout counts from now, not from the call of Doubt, because this goroutine may run late.
-	if probeDeadline := now.Add(probeTimeout); c.needsProbe && probeDeadline.Before(c.deadAt) {
+	if probeDeadline := now.Add(max(probeTimeout, l.hub.stallTimeout)); c.needsProbe && probeDeadline.Before(c.deadAt) {
 		c.deadAt = probeDeadline
 	}
 	switch {
@@ -88,6 +88,9 @@ func (l *link) next(now time.Time) (verb string, commands [][]string, sleep time
 		return "", nil, 0, errDead
 	case !c.pinged && (c.needsProbe || due(c.lastRead.Add(pingAfter))):
 		c.pinged = true
+		if stallEnd := now.Add(l.hub.stallTimeout); stallEnd.After(c.deadAt) {
+			c.deadAt = stallEnd
+		}
 		return "ping", [][]string{nil}, 0, nil // the rest doesn't wait for the pong
 	case len(c.pending) > 0:
 		return "", nil, sleep, nil // channels added in the meantime share the next command

@@ -28,6 +28,9 @@ const (
 	dialed  setup = "Dial"
 	advised setup = "New"      // on a go-redis client with the settings that the doc comment of New advises
 	control setup = "go-redis" // such a client alone
+
+	patient        setup = "New-5s"      // with the timeouts that the doc comment of New advises for a fleet with TLS
+	patientControl setup = "go-redis-5s" // its go-redis client alone
 )
 
 // requestTimeout is the deadline of a request.
@@ -65,7 +68,7 @@ func (d *deployment) url() string {
 }
 
 // goRedis returns a client with the settings that the doc comment of New advises.
-func (d *deployment) goRedis(t *testing.T) redis.UniversalClient {
+func (d *deployment) goRedis(t *testing.T, mods ...func(*redis.UniversalOptions)) redis.UniversalClient {
 	e := d.Endpoint()
 	o := &redis.UniversalOptions{
 		Addrs: e.Addrs, MasterName: e.MasterName, TLSConfig: d.primary.Server().Options().TLSConfig,
@@ -75,10 +78,15 @@ func (d *deployment) goRedis(t *testing.T) redis.UniversalClient {
 	if o.TLSConfig != nil && e.Kind != topology.Cluster {
 		o.DialTimeout = 15 * time.Second
 	}
+	for _, mod := range mods {
+		mod(o)
+	}
 	rdb := redis.NewUniversalClient(o)
 	t.Cleanup(func() { assert.NoError(t, rdb.Close()) })
 	return rdb
 }
+
+func patientReads(o *redis.UniversalOptions) { o.ReadTimeout = 5 * time.Second }
 
 // connect returns n clients that have made one request.
 func (d *deployment) connect(t *testing.T, s setup, n int) (clients []*client) {
@@ -105,6 +113,8 @@ func (d *deployment) holdfast(t *testing.T, s setup, opts ...holdfast.Option) (c
 		require.NoError(t, dialErr)
 		t.Cleanup(func() { assert.NoError(t, rdb.Close()) })
 		c, err = holdfast.New(rdb, opts...)
+	case patient:
+		c, err = holdfast.New(d.goRedis(t, patientReads), append(opts, holdfast.WithCommandTimeout(10*time.Second))...)
 	default:
 		c, err = holdfast.New(d.goRedis(t), opts...)
 	}

@@ -79,7 +79,7 @@ func (c checkup) send(ctx context.Context, call script.Call) error {
 	attempt := func() script.Reply { return c.svc.Runner.Once(context.WithoutCancel(ctx), call) }
 	reply, finished := task.RunDetachable(c.svc.Tasks, bound.Done(), attempt, nil)
 	if !finished {
-		return c.svc.Runner.CanceledError(bound, nil)
+		return c.svc.Runner.CanceledError(bound, c.svc.Runner.Server(call.Keys[0]).Err())
 	}
 	if err := c.wrongClient(reply.Err); err != nil {
 		return err

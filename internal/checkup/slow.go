@@ -48,7 +48,7 @@ func (c checkup) runAllowingForSlowServer(ctx context.Context) ([]Check, error) 
 	if ctx.Err() != nil || task.IsClosed(c.svc.Tasks.Done()) {
 		return nil, c.interrupted(ctx, nil)
 	}
-	limit := c.transport.ReadTimeout()
+	limit := c.transport.ReplyLimit(c.svc.CommandTimeout)
 	for _, reply := range replies {
 		if isSlow(reply, c.svc.CommandTimeout) && reply < limit {
 			c.slowReply = max(c.slowReply, reply)

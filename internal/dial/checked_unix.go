@@ -35,6 +35,7 @@ type checkedConn struct {
 	isEmpty    atomic.Bool
 	hasReplied atomic.Bool
 	isClosed   atomic.Bool // by the server
+	timedOut   error       // the ETIMEDOUT of a Read, which alone uses it
 }
 
 // withIdleCheck returns conn as a checkedConn. plain is the connection below it.
@@ -75,11 +76,18 @@ func (c *checkedConn) SetWriteDeadline(t time.Time) error {
 // isQuiet reports whether the socket is open and has no input. It doesn't block, because no socket of package net does.
 func (c *checkedConn) isQuiet() bool { return c.socket.Control(c.peek) == nil && c.isEmpty.Load() }
 
-// Read implements net.Conn.
+// Read implements net.Conn. The kernel reports ETIMEDOUT once, and then the end of the stream. go-redis discards the first
+// error when it looks for a push notification, so Read repeats that error.
 func (c *checkedConn) Read(p []byte) (int, error) {
+	if c.timedOut != nil {
+		return 0, c.timedOut
+	}
 	n, err := c.Conn.Read(p)
 	if n > 0 {
 		c.hasReplied.Store(true)
+	}
+	if errors.Is(err, syscall.ETIMEDOUT) {
+		c.timedOut = err
 	}
 	return n, c.explain(err)
 }
@@ -90,9 +98,10 @@ func (c *checkedConn) Write(p []byte) (int, error) {
 	return n, c.explain(err)
 }
 
-// Close implements net.Conn. It is no error that the close alert can't be sent to a server that has closed the connection.
+// Close implements net.Conn. It is no error that the close alert can't be sent to a server that has closed the connection,
+// or on a connection that the kernel has ended.
 func (c *checkedConn) Close() error {
-	if err := c.Conn.Close(); !script.IsBrokenConn(err) {
+	if err := c.Conn.Close(); !script.IsBrokenConn(err) && !errors.Is(err, syscall.ETIMEDOUT) {
 		return err
 	}
 	return nil

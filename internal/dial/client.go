@@ -20,6 +20,8 @@ type Defaults struct {
 	DialTimeout, ReadTimeout time.Duration
 	Name                     string // shown by CLIENT LIST
 	Private                  bool   // only holdfast uses the client
+	// StallTimeout, unless it is 0, replaces ReadTimeout except for sentinels and the slot map. See stall.go.
+	StallTimeout time.Duration
 }
 
 // setName sets the name of a new connection. It ignores a rejection, because the name is optional.
@@ -58,6 +60,15 @@ func NewClient(url string, c Defaults) (redis.UniversalClient, error) {
 		o.DialTimeout = max(o.DialTimeout, leastDialTimeout)
 	}
 	o.ReadTimeout = cmp.Or(o.ReadTimeout, c.ReadTimeout)
+	slotMap := slotMapHook{isShared: !c.Private}
+	if c.StallTimeout > 0 {
+		d.setsAckTimeout = true
+		slotMap.readTimeout = o.ReadTimeout
+		// go-redis would derive these from the longer timeout.
+		o.PoolTimeout = cmp.Or(o.PoolTimeout, o.ReadTimeout+time.Second)
+		o.WriteTimeout = cmp.Or(o.WriteTimeout, o.ReadTimeout)
+		o.ReadTimeout = c.StallTimeout
+	}
 	o.ContextTimeoutEnabled = true
 	o.OnConnect = c.setName
 	if c.Private {
@@ -79,7 +90,12 @@ func NewClient(url string, c Defaults) (redis.UniversalClient, error) {
 	}
 	switch u.Topology {
 	case Sentinel:
-		rdb := redis.NewFailoverClient(o.Failover())
+		failover := o.Failover()
+		rdb := redis.NewFailoverClient(failover)
+		if c.StallTimeout > 0 {
+			// go-redis has copied the options for the primary, and reads them again for each sentinel. Nothing has dialed yet.
+			failover.ReadTimeout = c.ReadTimeout
+		}
 		rdb.AddHook(transport.MasterNameHook(o.MasterName))
 		rdb.AddHook(transport.SentinelTimeoutHook{})
 		return rdb, nil
@@ -88,7 +104,7 @@ func NewClient(url string, c Defaults) (redis.UniversalClient, error) {
 		cluster.NewClient = func(node *redis.Options) *redis.Client {
 			node.DB = o.DB // ClusterOptions has no such field
 			rdb := redis.NewClient(node)
-			rdb.AddHook(slotMapHook{isShared: !c.Private})
+			rdb.AddHook(slotMap)
 			return rdb
 		}
 		return redis.NewClusterClient(cluster), nil

@@ -42,7 +42,11 @@ func slowHandshakeOf(u *URL) slowHandshake {
 func (d *dialer) startTLS(ctx context.Context, plain net.Conn, addr string) (net.Conn, error) {
 	handshake := func(ctx context.Context) (net.Conn, error) {
 		conn := tls.Client(plain, d.tlsConfig(hostOf(addr)))
-		if err := d.scheme.handshake(ctx, conn, addr); err != nil {
+		err := d.scheme.handshake(ctx, conn, addr)
+		if err == nil && d.setsAckTimeout { // not earlier, because a server with a full accept queue acknowledges nothing
+			err = setAckTimeout(plain)
+		}
+		if err != nil {
 			_ = plain.Close() // the handshake error matters more
 			return nil, err
 		}

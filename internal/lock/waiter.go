@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/sched"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
@@ -180,6 +181,10 @@ func (e *entry) beginFinalTryLocked(now time.Time, w *waiter) time.Duration {
 		return 0
 	}
 	w.firstAttempt = e.active.attempts + 1
+	awaitsReply := w.line.lastSent > w.line.lastReplied
+	if awaitsReply && errors.Is(e.svc.Runner.Server(e.id.key).Err(), script.ErrStalled) {
+		return 0
+	}
 	return e.svc.Waits.LaterAttemptTime()
 }
 

@@ -34,9 +34,10 @@ func MayPass(err error, hasWorked bool) bool {
 	return Temporary(err) || (hasWorked && errors.Is(err, errs.ErrDenied))
 }
 
-// IsTimeout reports whether a command got no reply or no connection in time.
+// IsTimeout reports whether a command got no reply or no connection in time. ETIMEDOUT means that the kernel has given up
+// on the connection.
 func IsTimeout(err error) bool {
-	return errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded)
+	return errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, syscall.ETIMEDOUT)
 }
 
 // IsBrokenConn reports whether the other side had closed the connection.
@@ -71,6 +72,9 @@ var ErrCommandTimeout = errors.New("timed out waiting for a reply")
 
 // ErrNoReply is the error of a call that timed out without any other failure.
 var ErrNoReply = fmt.Errorf("%w: %w", errs.ErrUnavailable, ErrCommandTimeout)
+
+// ErrStalled is the Server.Err of a server whose replies are overdue, while the client keeps waiting to save their connections.
+var ErrStalled = fmt.Errorf("%w: timed out waiting for the server, which has stopped replying", errs.ErrUnavailable)
 
 // ContextError returns an error that matches both the error and the cause of a canceled context, except for a cause
 // of ErrNotAcquired.

@@ -51,7 +51,7 @@ type Server interface {
 	NodeAddr() string
 	// Gate returns the gate for new work that grants something, or for other new work.
 	Gate(grants bool) *throttle.Gate
-	// Err returns an ErrUnavailable if the latest command to the server has failed or timed out, with no reply since.
+	// Err returns an ErrUnavailable if the latest command to the server has failed or is overdue, with no reply since.
 	// Otherwise it returns nil. It explains a call that ends before a command of its own has failed.
 	Err() error
 }

@@ -23,7 +23,7 @@ type batch struct {
 	isUrgent        bool
 	isInline        bool // see script.Call.Inline
 	hasShortTimeout bool // see script.Runner.WithShortTimeout
-	// canceled, unless it is nil, is closed when the caller no longer wants its one command to be sent.
+	// canceled, unless it is nil, is closed when the caller no longer wants its commands to be sent.
 	canceled <-chan struct{}
 	// mayOpen means that one connection may be opened for it whatever the limits say. timeout is that of Transport.Batch.
 	mayOpen bool

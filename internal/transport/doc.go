@@ -48,7 +48,7 @@
 // # Failures
 //
 //	the server stalls       batches leave further apart, and one connection at a time is opened. When none is left, the
-//	                        gates pause
+//	                        gates pause. With TLS, see stall.go
 //	commands time out       batches get smaller, which limits the retries and releases in flight too
 //	connections are dead    the other batches go on, on new connections if necessary; see discard.go for idle ones
 //	dials hang              any idle connection carries any batch, whichever pool of go-redis it is in
@@ -62,6 +62,7 @@
 //	command.go                     the proof that a command hasn't run
 //	query.go, node.go              plain commands as values; scans
 //	timeout.go, inline.go          the timeouts of an attempt; commands on the caller's goroutine
+//	stall.go                       keeping TLS connections through a stall
 //	pool.go, conns.go              the pools of go-redis; when a connection is opened
 //	handshakes.go, discard.go      opening connections with TLS; closing idle ones
 //	health.go                      what recent commands say about a server

@@ -32,8 +32,17 @@ type handshakes struct {
 }
 
 // replied records a round trip. The fastest one grows by a millisecond per second, because the next primary may be further away.
-func (h *handshakes) replied(now time.Time, roundTrip time.Duration) {
-	h.fastest, h.repliedAt = min(h.fastest+now.Sub(h.repliedAt)/1000, roundTrip), now
+// isIdle means that no other batch waits or is in flight.
+func (h *handshakes) replied(now time.Time, c *classState, isIdle bool) {
+	h.fastest = min(h.fastest+now.Sub(h.repliedAt)/1000, c.roundTrip)
+	h.repliedAt = now
+	if h.isPrompt(c.latestRoundTrip) && isIdle {
+		h.slowAddAt = time.Time{} // or it would have passed when the next stall begins
+	}
+}
+
+func (h *handshakes) isPrompt(roundTrip time.Duration) bool {
+	return roundTrip <= 2*h.fastest+promptSlack
 }
 
 // ended records an attempt to connect. A refused connection costs Redis nothing, and fails too fast to cause a pause.
@@ -65,10 +74,18 @@ func (s *server) openSpare() {
 // use. That may be in the past.
 func (s *server) scheduleHandshakeLocked(now time.Time, b *batch) time.Time {
 	h, c := &s.conns.handshakes, &s.batches.byClass[b.class]
-	isPrompt := max(s.conns.silence(now), c.roundTrip) <= 2*h.fastest+promptSlack
-	if isPrompt || b.hasShortTimeout || c.inFlight == 0 || len(c.waiting) >= s.maxBatchSize() { // one connection can't carry that many
+	// After the first reply that ends a stall, the estimate of the round trip would still look prompt, in every client at once.
+	isPrompt := h.isPrompt(max(s.conns.silence(now), c.latestRoundTrip))
+	switch {
+	case isPrompt, b.hasShortTimeout, c.inFlight == 0:
 		h.slowAddAt = time.Time{}
-	} else if h.slowAddAt.IsZero() {
+	case s.cfg.StallTimeout > 0 && s.conns.silence(now) >= silentTime:
+		// The kernel would end a dead connection, so another one wouldn't help. The end of a batch repeats this decision.
+		h.slowAddAt = time.Time{}
+		return now.Add(s.cfg.StallTimeout)
+	case len(c.waiting) >= s.maxBatchSize(): // one connection can't carry that many
+		h.slowAddAt = time.Time{}
+	case h.slowAddAt.IsZero():
 		h.slowAddAt = now.Add(rand.N(maxGrowthDelay))
 	}
 	// The connection in use may be dead, so another is allowed sooner if a batch has outlasted the advised read timeout. In a

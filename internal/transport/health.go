@@ -76,6 +76,9 @@ func (s *server) Err() error {
 	if err := s.lastErr.Load(); err != nil {
 		return fmt.Errorf("%w: the latest command to the server failed: %v", errs.ErrUnavailable, Redact(*err)) //nolint:errorlint // the cause belongs to another call
 	}
+	if s.isStalled() {
+		return script.ErrStalled
+	}
 	return nil
 }
 

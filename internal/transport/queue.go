@@ -28,12 +28,13 @@ type batches struct {
 
 // classState is what the batches of one class share.
 type classState struct {
-	waiting   []*batch // not urgent, in order of age
-	inFlight  int
-	spaced    int       // how many of those aren't urgent
-	sentAt    time.Time // of the last of those
-	callers   int       // of the batches in flight
-	roundTrip time.Duration
+	waiting         []*batch // not urgent, in order of age
+	inFlight        int
+	spaced          int           // how many of those aren't urgent
+	sentAt          time.Time     // of the last of those
+	callers         int           // of the batches in flight
+	roundTrip       time.Duration // an estimate, which rises slowly
+	latestRoundTrip time.Duration
 }
 
 func (b *batches) inFlight() (n int) {
@@ -49,6 +50,14 @@ func (b *batches) waiting() int {
 		n += len(b.byClass[i].waiting)
 	}
 	return n
+}
+
+// queueOf returns the queue in which a batch waits.
+func (b *batches) queueOf(waiting *batch) *[]*batch {
+	if waiting.isUrgent {
+		return &b.urgent
+	}
+	return &b.byClass[waiting.class].waiting
 }
 
 // await blocks until b is ready. It returns false if b was canceled while it was still in the queue.
@@ -69,14 +78,14 @@ func (s *server) await(b *batch) bool {
 	return true
 }
 
-// withdraw removes b, which isn't urgent, from the queue. It returns false if b has left.
+// withdraw removes b from the queue. It returns false if b has left.
 func (s *server) withdraw(b *batch) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c := &s.batches.byClass[b.class]
-	i := slices.Index(c.waiting, b)
+	queue := s.batches.queueOf(b)
+	i := slices.Index(*queue, b)
 	if i >= 0 {
-		c.waiting = slices.Delete(c.waiting, i, i+1)
+		*queue = slices.Delete(*queue, i, i+1)
 		s.dispatchLocked(time.Now())
 	}
 	return i >= 0
@@ -86,11 +95,8 @@ func (s *server) withdraw(b *batch) bool {
 func (s *server) enqueue(b *batch) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now, c := time.Now(), &s.batches.byClass[b.class]
-	queue := &c.waiting
-	if b.isUrgent {
-		queue = &s.batches.urgent
-	}
+	now := time.Now()
+	queue := s.batches.queueOf(b)
 	b.queuedAt = now
 	if s.batches.waiting() == 0 && (b.isUrgent || !now.Before(s.nextBatchAtLocked(now, b.class, false))) {
 		route, ok := s.requestRouteLocked(now, b, false)
@@ -229,8 +235,9 @@ func (s *server) finish(b *batch) {
 		s.checkSentinelLocked(now, err)
 	}
 	if err == nil {
-		c.roundTrip = script.NextRoundTrip(c.roundTrip, now.Sub(b.sentAt))
-		s.conns.handshakes.replied(now, c.roundTrip)
+		c.latestRoundTrip = now.Sub(b.sentAt)
+		c.roundTrip = script.NextRoundTrip(c.roundTrip, c.latestRoundTrip)
+		s.conns.handshakes.replied(now, c, s.batches.inFlight()+s.batches.waiting() == 0)
 		s.repliedLocked(now, b.sentAt)
 	}
 	if err == nil || IsReply(err) {

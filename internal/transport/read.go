@@ -2,7 +2,9 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"os"
+	"syscall"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -54,7 +56,8 @@ func (t *Transport) avoidDeadConns(ctx context.Context, key string, read func(co
 		bound, cancel := t.sendContext(ctx)
 		defer cancel()
 		err = read(bound)
-		if timedOut = err != nil && !IsReply(err) && time.Since(sentAt) >= t.cfg.ReadTimeout; timedOut {
+		isLate := time.Since(sentAt) >= t.cfg.ReadTimeout || errors.Is(err, syscall.ETIMEDOUT)
+		if timedOut = err != nil && !IsReply(err) && isLate; timedOut {
 			err = os.ErrDeadlineExceeded // go-redis may report the end of bound instead
 		}
 		if IsNil(err) {

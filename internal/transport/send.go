@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -101,7 +102,7 @@ func allFailedWith(cmds []redis.Cmder, target error) bool {
 func (t *Transport) sendBatchOnce(ctx context.Context, s *server, b *batch) *batch {
 	s.enqueue(b)
 	if !s.await(b) {
-		b.cmds[len(b.cmds)-1].SetErr(ctx.Err())
+		b.failUnsent(ctx)
 		return b
 	}
 	if b.leader != nil {
@@ -113,6 +114,13 @@ func (t *Transport) sendBatchOnce(ctx context.Context, s *server, b *batch) *bat
 	}
 	t.write(ctx, s, b)
 	return b
+}
+
+// failUnsent gives the commands of a batch that was withdrawn from the queue their error.
+func (b *batch) failUnsent(ctx context.Context) {
+	for _, cmd := range b.cmds {
+		cmd.SetErr(cmp.Or(ctx.Err(), errNoConnection))
+	}
 }
 
 // mergeFollowers adds the commands and needs of the followers to b. Inlining would enlarge its caller's frame; see doc.go.

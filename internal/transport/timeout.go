@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -24,8 +25,11 @@ func (t *Transport) sendContext(ctx context.Context) (context.Context, context.C
 	return t.cfg.attemptContext(ctx, 0)
 }
 
-// ReadTimeout returns how long an attempt waits for one reply.
-func (t *Transport) ReadTimeout() time.Duration {
+// ReplyLimit returns the time of a reply at which calls fail.
+func (t *Transport) ReplyLimit(commandTimeout time.Duration) time.Duration {
+	if t.cfg.StallTimeout > 0 && t.cluster == nil { // a cluster's slot map doesn't get the stall timeout
+		return min(t.cfg.StallTimeout, commandTimeout)
+	}
 	limit := max(t.cfg.ReadTimeout, connectTimeout)
 	switch own, appliesContext := readOptionsOf(t.bare); {
 	case own <= 0:
@@ -53,7 +57,8 @@ func readOptionsOf(rdb redis.UniversalClient) (timeout time.Duration, appliesCon
 	return 0, false
 }
 
-// attemptContext is sendContext with a read timeout that is no shorter than least.
+// attemptContext is sendContext with a read timeout that is no shorter than least. Only a renewal sets least, and it doesn't
+// get the stall timeout.
 func (cfg *Config) attemptContext(ctx context.Context, least time.Duration) (context.Context, context.CancelFunc) {
 	timeout := max(least, cfg.ReadTimeout, connectTimeout)
 	ctx, cancel := context.WithCancel(ctx)
@@ -67,10 +72,19 @@ func (cfg *Config) attemptContext(ctx context.Context, least time.Duration) (con
 		}
 		cancel()
 	})
-	return stepContext{ctx, timeout + cfg.Replicas.Timeout}, func() {
+	step := timeout + cfg.Replicas.Timeout
+	if least == 0 {
+		step = max(step, cfg.StallTimeout)
+	}
+	return stepContext{ctx, step}, func() {
 		timer.Stop()
 		cancel()
 	}
+}
+
+// WithReadTimeout returns a context that limits each read and write of a go-redis client with ContextTimeoutEnabled.
+func WithReadTimeout(ctx context.Context, timeout time.Duration) context.Context {
+	return stepContext{ctx, timeout}
 }
 
 // stepContext is a context whose deadline is always one timeout away. go-redis asks for the deadline before each read and
@@ -99,7 +113,7 @@ func mapConnectTimeout(err error) error {
 // isSocketTimeout reports whether a dial, a read or a write has timed out, as opposed to a context.
 func isSocketTimeout(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
-	return ok && op.Timeout() || errors.Is(err, os.ErrDeadlineExceeded)
+	return (ok && op.Timeout()) || isAny(err, os.ErrDeadlineExceeded, syscall.ETIMEDOUT)
 }
 
 // hideContextDeadline keeps the timeout of a socket from matching context.DeadlineExceeded, which callers take for their

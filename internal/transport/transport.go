@@ -25,6 +25,8 @@ type Config struct {
 	// ReadTimeout is how long a command waits for its reply, if the go-redis client applies context deadlines
 	// to reads. See sendContext.
 	ReadTimeout time.Duration
+	// StallTimeout, unless it is 0, replaces ReadTimeout for most commands. See stall.go.
+	StallTimeout time.Duration
 	// ReplicaTimeout is how long READONLY is retried if no script has succeeded yet. After that the address counts
 	// as a replica's. 0 means no limit.
 	ReplicaTimeout time.Duration

@@ -12,7 +12,8 @@ import (
 func (t *Transport) write(ctx context.Context, s *server, b *batch) {
 	// A cancellation must not fail the followers, or abandon a TLS handshake that the next attempt would have to repeat.
 	startsHandshake := b.hasShortTimeout && b.route.opens && s.conns.hasTLS && ctx.Err() == nil
-	if len(b.followers) > 0 || b.canceled != nil || startsHandshake {
+	isQuery := b.canceled != nil && b.class == readOnly
+	if len(b.followers) > 0 || isQuery || startsHandshake {
 		ctx = context.WithoutCancel(ctx)
 	}
 	if !b.isInline { // its context has its timeout

@@ -1,0 +1,119 @@
+package primitives
+
+import (
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/transport"
+	"github.com/holdfast-go/holdfast/pubsub"
+)
+
+// Only Open gives a client the stall timeout, and Open needs real sockets. So these tests use a transport alone.
+
+const stallTimeout = 5 * time.Second
+
+var trivialCall = script.NewCall(script.New("trivial.lua", "return 1"), []string{"n"})
+
+// stallTransport returns a transport that has one connection, with the timeouts that Open sets with TLS.
+func (s scene) stallTransport() (*transport.Transport, *redis.Client) {
+	rdb := s.Dial(0, bubble.RoundTrip, bubble.WithTLS, func(o *redis.Options) { o.ReadTimeout = stallTimeout })
+	tasks := task.NewGroup()
+	s.Cleanup(tasks.Stop)
+	wire := transport.New(rdb, transport.Config{ReadTimeout: commandTimeout / 2, StallTimeout: stallTimeout, Tasks: tasks})
+	for range 2 {
+		require.NoError(s, wire.Once(s.Ctx, trivialCall).Err)
+	}
+	return wire, rdb
+}
+
+func dialsOf(rdb *redis.Client) int {
+	stats := rdb.PoolStats()
+	return int(stats.Misses + stats.PipelineStats.Misses)
+}
+
+// A client adds a connection at a random time while replies are slow, so the test counts over many stalls.
+func TestStallOpensHardlyAnyConnection(t *testing.T) {
+	play(t, func(s scene) {
+		const clients, stalls = 20, 3
+		opened := 0
+		for range clients {
+			wire, rdb := s.stallTransport()
+			for range stalls {
+				end := s.Servers[0].Stall(4 * time.Second)
+				var calls sync.WaitGroup
+				for range 3 {
+					calls.Go(func() { assert.NoError(s, wire.Once(s.Ctx, trivialCall).Err) })
+					time.Sleep(time.Second)
+				}
+				time.Sleep(time.Until(end) + bubble.RoundTrip) // the first reply has arrived, and the connection is in use again
+				require.NoError(s, wire.Once(s.Ctx, trivialCall).Err)
+				calls.Wait()
+				s.RequireElapsed(end, 0, 3, "all calls had their replies")
+				time.Sleep(time.Minute)
+			}
+			opened += dialsOf(rdb) - 1
+		}
+		require.Less(s, opened, clients/4)
+	})
+}
+
+func TestStalledServerIsUnavailableAfterTheReadTimeout(t *testing.T) {
+	play(t, func(s scene) {
+		wire, _ := s.stallTransport()
+		s.Servers[0].Stall(4 * time.Second)
+		var call sync.WaitGroup
+		call.Go(func() { assert.NoError(s, wire.Once(s.Ctx, trivialCall).Err) })
+		time.Sleep(commandTimeout/2 - time.Nanosecond)
+		require.NoError(s, wire.Server("n").Err())
+		time.Sleep(time.Nanosecond)
+		require.ErrorIs(s, wire.Server("n").Err(), holdfast.ErrUnavailable)
+		call.Wait()
+		require.NoError(s, wire.Server("n").Err())
+	})
+}
+
+func TestRenewalKeepsItsTimeoutInAStall(t *testing.T) {
+	const timeout = 2 * time.Second
+	playEach(t, 1, map[string]bool{"sent": false, "queued": true}, func(s scene, isQueued bool) {
+		wire, _ := s.stallTransport()
+		s.Servers[0].Stall(20 * time.Second)
+		var call sync.WaitGroup
+		defer call.Wait()
+		if isQueued {
+			call.Go(func() { assert.True(s, script.IsTimeout(wire.Once(s.Ctx, trivialCall).Err)) })
+			time.Sleep(bubble.RoundTrip)
+		}
+		start := time.Now()
+		for _, reply := range wire.Batch(s.Ctx, []script.Call{trivialCall, trivialCall}, timeout) {
+			require.True(s, script.IsTimeout(reply.Err), reply.Err)
+			require.Equal(s, !isQueued, reply.MaybeRan)
+		}
+		s.RequireElapsed(start, timeout, 0, "the renewal ended")
+	})
+}
+
+func TestSubscriptionKeepsItsConnectionInAStall(t *testing.T) {
+	playEach(t, 1, map[string]bool{"ping": false, "probe": true}, func(s scene, isProbed bool) {
+		proxy, rdb := s.DialVia(0, bubble.RoundTrip)
+		h := &hub{scene: s, tasks: task.NewGroup()}
+		h.Hub = pubsub.New(rdb, nil, transport.HubTasks{Group: h.tasks, StallTimeout: stallTimeout}, nil)
+		defer h.stop()
+		defer h.ready("n").Close()
+		proxy.Add(faultproxy.Rule{Match: faultproxy.Cmd("ping"), Times: 1, Do: faultproxy.Delay(stallTimeout - bubble.Moment)})
+		if isProbed {
+			h.Doubt(false)
+		}
+		time.Sleep(2 * (pingAfter + stallTimeout))
+		require.EqualValues(s, 1, rdb.PoolStats().PubSubStats.Created)
+	})
+}

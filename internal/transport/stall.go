@@ -1,0 +1,43 @@
+package transport
+
+import (
+	"context"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/task"
+)
+
+// A read timeout closes its connection. With TLS, a whole fleet then needs handshakes after a stall, which make further replies
+// late, and those close further connections. So a client whose kernel ends dead connections, as package dial arranges, waits
+// for a reply until Config.StallTimeout. These keep their shorter timeouts:
+//
+//   - Connecting, the slot map and the sentinels, because another server may answer.
+//   - Renewals, whose timeout comes from their lease.
+//   - Callers, for whom the server is unavailable once it has been silent for Config.ReadTimeout.
+
+// HubTasks is the pubsub.Tasks of a client. It also brings the hub the stall timeout, which is no public setting.
+type HubTasks struct {
+	*task.Group
+	StallTimeout time.Duration
+}
+
+// isStalled reports whether commands are in flight only because of the stall timeout.
+func (s *server) isStalled() bool {
+	if s.cfg.StallTimeout == 0 {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.batches.inFlight() > 0 && s.conns.silence(time.Now()) >= s.cfg.ReadTimeout
+}
+
+// limitTimeInQueue returns a channel for batch.canceled that ends a renewal's wait for a connection after its timeout. The
+// connections in use may come free only after the lease has expired. The watchdog limits the attempts in flight, so it
+// could make none for the next primary.
+func (cfg *Config) limitTimeInQueue(timeout time.Duration) (<-chan struct{}, context.CancelFunc) {
+	if timeout == 0 || timeout >= cfg.StallTimeout {
+		return nil, func() {}
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), max(timeout, connectTimeout))
+	return ctx.Done(), cancel
+}
