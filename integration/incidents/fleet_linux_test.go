@@ -70,11 +70,12 @@ func TestLargeFleetIsServedWhenAStallEnds(t *testing.T) {
 			t.Run(string(patientControl), func(t *testing.T) {
 				plain = runFleet(t, topology.Single, patientControl, *fleetSize, freeze, length).longestWait
 			})
-			for _, s := range []setup{opened, patient} {
+			// A client of New must suspect a dead link, and so opens some connections.
+			for s, later := range map[setup]time.Duration{opened: time.Second, patient: muchLater} {
 				t.Run(string(s), func(t *testing.T) {
 					got := runFleet(t, topology.Single, s, *fleetSize, freeze, length)
 					assert.Zero(t, got.lost)
-					assert.LessOrEqual(t, got.longestWait, plain+time.Second)
+					assert.LessOrEqual(t, got.longestWait, plain+later)
 				})
 			}
 		})

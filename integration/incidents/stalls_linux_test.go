@@ -113,6 +113,24 @@ func TestCallersDontWaitForAStalledConnection(t *testing.T) {
 	}
 }
 
+// The calls have had a busy reply before the stall.
+func TestStallIsNotReportedAsBusy(t *testing.T) {
+	d := deploy(t, topology.Single, withTLS, 0)
+	require.NoError(t, errOf(d.open(t, "").Lock("Wait").Lock(holdfast.WithOwner(t.Context()))))
+	var calls sync.WaitGroup
+	for _, what := range []string{"Wait", "TryAcquire with Wait"} {
+		c := &caller{Client: d.open(t, "", holdfast.WithPollFallback(100*time.Millisecond)), name: what}
+		calls.Go(func() {
+			err := stalledCalls[what](t.Context(), c)
+			assert.ErrorIs(t, err, holdfast.ErrUnavailable, what)
+			assert.NotErrorIs(t, err, holdfast.ErrNotAcquired, what)
+		})
+	}
+	time.Sleep(500 * time.Millisecond)
+	freeze(t, d, 4*time.Second)
+	calls.Wait()
+}
+
 func TestCallSucceedsWithManyDeadIdleConnections(t *testing.T) {
 	for _, what := range []string{"IsLocked", "Inspect", "TryLock", "TrySetPermits"} {
 		t.Run(what, func(t *testing.T) {
@@ -148,12 +166,13 @@ func (d *deployment) openConnections(t *testing.T, c *holdfast.Client, n int) {
 	}, "the client has its connections")
 }
 
-// Calls occupy the connections to the frozen primary, and the first renewal is due just after it has frozen.
-func TestShortLeaseSurvivesTheFailoverOfAFrozenPrimary(t *testing.T) {
+// Calls occupy the connections to the frozen primary, and the first renewal is due just after it has frozen. A limited
+// pool gets the longer timeout only with the default lease.
+func TestHoldsSurviveTheFailoverOfAFrozenPrimary(t *testing.T) {
 	const each = 8
 	for kind, leases := range map[topology.Kind][]time.Duration{
-		topology.Sentinel: {9 * time.Second, 15 * time.Second},
-		topology.Cluster:  {15 * time.Second}, // with 9 s, any client loses holds that happens to ask the frozen node for the slot map
+		topology.Sentinel: {9 * time.Second, 30 * time.Second},
+		topology.Cluster:  {15 * time.Second, 30 * time.Second}, // with 9 s, any client loses holds that happens to ask the frozen node for the slot map
 	} {
 		for _, lease := range leases {
 			t.Run(fmt.Sprint(kind, "/", lease), func(t *testing.T) {
@@ -170,14 +189,14 @@ func TestShortLeaseSurvivesTheFailoverOfAFrozenPrimary(t *testing.T) {
 						}
 					}
 				}
-				seen := watch(t, clients, 200*time.Millisecond, lease*3/2, func() {
+				seen := watch(t, clients, 200*time.Millisecond, lease*7/6, func() {
 					time.Sleep(lease / 4)
 					incidents["hung"](t, d)
 				})
 				for _, pool := range pools {
 					got, want := seen[opened+setup(pool)], seen[opened+setup(pool+impatient)]
 					t.Logf("Open%s: %v; control: %v", pool, got, want)
-					assert.LessOrEqual(t, len(got.lost), len(want.lost), pool)
+					assert.Empty(t, got.lost, pool)
 				}
 			})
 		}

@@ -5,8 +5,9 @@ package dial
 import (
 	"errors"
 	"net"
+	"time"
 )
 
 const hasAckTimeout = false
 
-func setAckTimeout(net.Conn) error { return errors.ErrUnsupported }
+func setAckTimeout(net.Conn, time.Duration) error { return errors.ErrUnsupported }

@@ -62,7 +62,8 @@ func NewClient(url string, c Defaults) (redis.UniversalClient, error) {
 	o.ReadTimeout = cmp.Or(o.ReadTimeout, c.ReadTimeout)
 	slotMap := slotMapHook{isShared: !c.Private}
 	if c.StallTimeout > 0 {
-		d.setsAckTimeout = true
+		// If a connection ended before the read timeout, go-redis would retry a query on the next dead connection.
+		d.ackTimeout = o.ReadTimeout - firstRetransmission
 		slotMap.readTimeout = o.ReadTimeout
 		// go-redis would derive these from the longer timeout.
 		o.PoolTimeout = cmp.Or(o.PoolTimeout, o.ReadTimeout+time.Second)

@@ -24,10 +24,10 @@ type dialer struct {
 	hosts  []string    // those in the URL, for which any server may have its certificate
 	scheme schemeCheck
 
-	slowHandshake  slowHandshake
-	finished       finishedByAddr
-	checksIdle     bool // see checked_unix.go
-	setsAckTimeout bool // see stall.go
+	slowHandshake slowHandshake
+	finished      finishedByAddr
+	checksIdle    bool          // see checked_unix.go
+	ackTimeout    time.Duration // 0 for none; see stall.go
 }
 
 func newDialer(u *URL) (*dialer, error) {

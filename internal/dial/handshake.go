@@ -43,8 +43,8 @@ func (d *dialer) startTLS(ctx context.Context, plain net.Conn, addr string) (net
 	handshake := func(ctx context.Context) (net.Conn, error) {
 		conn := tls.Client(plain, d.tlsConfig(hostOf(addr)))
 		err := d.scheme.handshake(ctx, conn, addr)
-		if err == nil && d.setsAckTimeout { // not earlier, because a server with a full accept queue acknowledges nothing
-			err = setAckTimeout(plain)
+		if err == nil && d.ackTimeout > 0 { // not earlier, because a server with a full accept queue acknowledges nothing
+			err = setAckTimeout(plain, d.ackTimeout)
 		}
 		if err != nil {
 			_ = plain.Close() // the handshake error matters more

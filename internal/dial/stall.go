@@ -8,8 +8,10 @@ import "time"
 const (
 	// stallTimeout is the default read timeout of go-redis.
 	stallTimeout = 5 * time.Second
-	// ackTimeout is how long the kernel retransmits. It counts from the first retransmission, which comes after 200 ms or more.
-	ackTimeout = 1300 * time.Millisecond
+	// firstRetransmission is the usual least time before the kernel retransmits. Its timeout counts from then.
+	firstRetransmission = 200 * time.Millisecond
+	// leastLeaseOfLimitedPool leaves a renewal the time for several stall timeouts.
+	leastLeaseOfLimitedPool = 30 * time.Second
 )
 
 // StallTimeout returns Defaults.StallTimeout for a private client with the default command timeout, and with the given lease.
@@ -20,7 +22,7 @@ func StallTimeout(u *URL, lease time.Duration) time.Duration {
 	}
 	// Stalled commands can take all connections of a limited pool, so a renewal must have the time to wait for them.
 	limitsPool := o.MaxActiveConns > 0 || o.PoolSize > 0 || o.PipelinePoolSize != 0
-	if limitsPool && lease/3 < stallTimeout {
+	if limitsPool && lease < leastLeaseOfLimitedPool {
 		return 0
 	}
 	return stallTimeout

@@ -17,7 +17,7 @@ import (
 
 func TestWhichURLsGetTheStallTimeout(t *testing.T) {
 	t.Parallel()
-	const usual, short = 15 * time.Second, 14 * time.Second
+	const usual, short = 30 * time.Second, 29 * time.Second
 	for _, c := range []struct {
 		url         string
 		lease, want time.Duration
@@ -40,8 +40,8 @@ func TestWhichURLsGetTheStallTimeout(t *testing.T) {
 
 func TestOnlyTheStallTimeoutSetsTheSocketOption(t *testing.T) {
 	t.Parallel()
-	for stall, want := range map[time.Duration]time.Duration{0: 0, stallTimeout: ackTimeout} {
-		conn, _ := connectTLS(t, "rediss", "", Defaults{Private: true, StallTimeout: stall})
+	for stall, want := range map[time.Duration]time.Duration{0: 0, stallTimeout: 1300 * time.Millisecond} {
+		conn, _ := connectTLS(t, "rediss", "", Defaults{Private: true, ReadTimeout: 1500 * time.Millisecond, StallTimeout: stall})
 		require.NoError(t, conn.(*checkedConn).socket.Control(func(fd uintptr) {
 			got, err := syscall.GetsockoptInt(int(fd), syscall.IPPROTO_TCP, tcpUserTimeout)
 			assert.NoError(t, err)

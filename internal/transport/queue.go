@@ -35,6 +35,7 @@ type classState struct {
 	callers         int           // of the batches in flight
 	roundTrip       time.Duration // an estimate, which rises slowly
 	latestRoundTrip time.Duration
+	silentSince     time.Time // the last reply or, if that is later, when inFlight rose above 0
 }
 
 func (b *batches) inFlight() (n int) {
@@ -202,6 +203,9 @@ func (s *server) pauseGatesLocked(now time.Time) {
 // startLocked counts a batch as in flight, and wakes its caller.
 func (s *server) startLocked(now time.Time, b *batch, r route) {
 	c := &s.batches.byClass[b.class]
+	if c.inFlight == 0 {
+		c.silentSince = now
+	}
 	c.inFlight++
 	c.callers += len(b.followers) + 1
 	b.route, b.sentAt = r, now
@@ -241,6 +245,7 @@ func (s *server) finish(b *batch) {
 		s.repliedLocked(now, b.sentAt)
 	}
 	if err == nil || IsReply(err) {
+		c.silentSince = now
 		s.conns.silentSince = now
 		if s.batches.inFlight() == 0 {
 			s.conns.silentSince = time.Time{}

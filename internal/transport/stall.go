@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/task"
@@ -9,10 +10,10 @@ import (
 
 // A read timeout closes its connection. With TLS, a whole fleet then needs handshakes after a stall, which make further replies
 // late, and those close further connections. So a client whose kernel ends dead connections, as package dial arranges, waits
-// for a reply until Config.StallTimeout. These keep their shorter timeouts:
+// for a reply until Config.StallTimeout. These have shorter timeouts:
 //
-//   - Connecting, the slot map and the sentinels, because another server may answer.
-//   - Renewals, whose timeout comes from their lease.
+//   - Dials, the slot map and the sentinels, because another server may answer.
+//   - Renewals whose lease is nearly over, because their timeout comes from what is left of it.
 //   - Callers, for whom the server is unavailable once it has been silent for Config.ReadTimeout.
 
 // HubTasks is the pubsub.Tasks of a client. It also brings the hub the stall timeout, which is no public setting.
@@ -21,14 +22,17 @@ type HubTasks struct {
 	StallTimeout time.Duration
 }
 
-// isStalled reports whether commands are in flight only because of the stall timeout.
+// isStalled reports whether commands are in flight only because of the stall timeout. Each class counts by itself, because
+// queries get their replies while writes are paused.
 func (s *server) isStalled() bool {
 	if s.cfg.StallTimeout == 0 {
 		return false
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.batches.inFlight() > 0 && s.conns.silence(time.Now()) >= s.cfg.ReadTimeout
+	return slices.ContainsFunc(s.batches.byClass[:], func(c classState) bool {
+		return c.inFlight > 0 && time.Since(c.silentSince) >= s.cfg.ReadTimeout
+	})
 }
 
 // limitTimeInQueue returns a channel for batch.canceled that ends a renewal's wait for a connection after its timeout. The
@@ -40,4 +44,13 @@ func (cfg *Config) limitTimeInQueue(timeout time.Duration) (<-chan struct{}, con
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), max(timeout, connectTimeout))
 	return ctx.Done(), cancel
+}
+
+// timeoutAfterQueue returns the timeout of a batch that leaves. A renewal that has waited has less of its lease left, so it
+// must not keep a connection from the next attempt for the whole stall timeout.
+func (cfg *Config) timeoutAfterQueue(b *batch) time.Duration {
+	if cfg.StallTimeout == 0 || b.timeout == 0 {
+		return b.timeout
+	}
+	return max(b.timeout-b.sentAt.Sub(b.queuedAt)/2, connectTimeout) // the timeout is half of the remaining lease
 }

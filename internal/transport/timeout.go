@@ -25,7 +25,7 @@ func (t *Transport) sendContext(ctx context.Context) (context.Context, context.C
 	return t.cfg.attemptContext(ctx, 0)
 }
 
-// ReplyLimit returns the time of a reply at which calls fail.
+// ReplyLimit returns how long a reply may take before calls fail.
 func (t *Transport) ReplyLimit(commandTimeout time.Duration) time.Duration {
 	if t.cfg.StallTimeout > 0 && t.cluster == nil { // a cluster's slot map doesn't get the stall timeout
 		return min(t.cfg.StallTimeout, commandTimeout)
@@ -57,8 +57,8 @@ func readOptionsOf(rdb redis.UniversalClient) (timeout time.Duration, appliesCon
 	return 0, false
 }
 
-// attemptContext is sendContext with a read timeout that is no shorter than least. Only a renewal sets least, and it doesn't
-// get the stall timeout.
+// attemptContext is sendContext with a read timeout that is no shorter than least. Only Transport.Batch sets least,
+// which then replaces the stall timeout.
 func (cfg *Config) attemptContext(ctx context.Context, least time.Duration) (context.Context, context.CancelFunc) {
 	timeout := max(least, cfg.ReadTimeout, connectTimeout)
 	ctx, cancel := context.WithCancel(ctx)

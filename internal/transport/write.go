@@ -17,7 +17,7 @@ func (t *Transport) write(ctx context.Context, s *server, b *batch) {
 		ctx = context.WithoutCancel(ctx)
 	}
 	if !b.isInline { // its context has its timeout
-		bound, cancel := t.cfg.attemptContext(ctx, b.timeout)
+		bound, cancel := t.cfg.attemptContext(ctx, t.cfg.timeoutAfterQueue(b))
 		defer cancel()
 		ctx = bound
 	}

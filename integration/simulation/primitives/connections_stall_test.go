@@ -27,13 +27,17 @@ var trivialCall = script.NewCall(script.New("trivial.lua", "return 1"), []string
 // stallTransport returns a transport that has one connection, with the timeouts that Open sets with TLS.
 func (s scene) stallTransport() (*transport.Transport, *redis.Client) {
 	rdb := s.Dial(0, bubble.RoundTrip, bubble.WithTLS, func(o *redis.Options) { o.ReadTimeout = stallTimeout })
+	return s.stallTransportOn(rdb), rdb
+}
+
+func (s scene) stallTransportOn(rdb *redis.Client) *transport.Transport {
 	tasks := task.NewGroup()
 	s.Cleanup(tasks.Stop)
 	wire := transport.New(rdb, transport.Config{ReadTimeout: commandTimeout / 2, StallTimeout: stallTimeout, Tasks: tasks})
 	for range 2 {
 		require.NoError(s, wire.Once(s.Ctx, trivialCall).Err)
 	}
-	return wire, rdb
+	return wire
 }
 
 func dialsOf(rdb *redis.Client) int {
@@ -115,5 +119,38 @@ func TestSubscriptionKeepsItsConnectionInAStall(t *testing.T) {
 		}
 		time.Sleep(2 * (pingAfter + stallTimeout))
 		require.EqualValues(s, 1, rdb.PoolStats().PubSubStats.Created)
+	})
+}
+
+func TestRepliesToQueriesHideNoWritePause(t *testing.T) {
+	play(t, func(s scene) {
+		proxy, rdb := s.DialVia(0, bubble.RoundTrip)
+		wire := s.stallTransportOn(rdb)
+		proxy.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.Delay(4 * time.Second)})
+		var call sync.WaitGroup
+		defer call.Wait()
+		call.Go(func() { assert.NoError(s, wire.Once(s.Ctx, trivialCall).Err) })
+		time.Sleep(2 * time.Second)
+		require.NoError(s, bubble.ErrOf(wire.Read(s.Ctx, script.NewQuery(script.Exists, "n"))))
+		require.ErrorIs(s, wire.Server("n").Err(), holdfast.ErrUnavailable)
+	})
+}
+
+func TestQueuedRenewalGetsHalfOfTheLeaseThatIsLeft(t *testing.T) {
+	play(t, func(s scene) {
+		const left = 10 * time.Second
+		proxy, rdb := s.DialVia(0, bubble.RoundTrip, func(o *redis.Options) {
+			o.PoolSize = 1
+			o.PipelinePoolSize = -1
+		})
+		wire := s.stallTransportOn(rdb)
+		proxy.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.DropRequest})
+		start := time.Now()
+		var call sync.WaitGroup
+		defer call.Wait()
+		call.Go(func() { assert.Error(s, wire.Once(s.Ctx, trivialCall).Err) })
+		time.Sleep(bubble.RoundTrip)
+		require.Error(s, wire.Batch(s.Ctx, []script.Call{trivialCall}, left/2)[0].Err)
+		s.RequireElapsed(start, stallTimeout+(left-stallTimeout)/2, 4, "the renewal ended")
 	})
 }
