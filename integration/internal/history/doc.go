@@ -46,7 +46,10 @@
 //
 // Inside the window, a hold whose acquisition started before the event ended is not certain, so two clients may hold
 // the lock. The same applies to holds derived from it without a command to Redis, by re-entry or local handoff, and to
-// readers that join it within a time slice of the event. Nothing else is excused:
+// readers that join it within a time slice of the event. In a read-write lock, both holds must be renewed.
+//
+// So the checker can't see a handoff after a loss: its caller was usually waiting before the event ended, and is excused like
+// any such caller. The tests of the primitives in fake time cover that case. Nothing else is excused:
 //
 //   - A name has no window if it was neither held when the event started nor requested before it ended. Holds acquired
 //     afterwards exclude each other immediately.

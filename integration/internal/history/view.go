@@ -176,7 +176,7 @@ const longestSlice = 200 * time.Millisecond
 
 // possession returns, for an acquisition, when its client requested the name that it has held ever since. Handoff and
 // re-entry within a client are local, so no caller can notice a loss before the client does. Fixed leases always go to
-// Redis, and so does the handoff of a read-write lock.
+// Redis, and so do the handoff of a read-write lock, and a call that re-enters or joins a fixed lease of such a lock.
 func (v *view) possession(op *Op) int64 {
 	if op.Fixed || v.kind == Expirable {
 		return op.Start
@@ -200,6 +200,9 @@ func (v *view) possession(op *Op) int64 {
 			v.began[o] = o.Start
 			present := slices.DeleteFunc(latest[o.Process], func(p *Op) bool { return gone[key{p.Process, p.ID}] < o.Start })
 			for _, p := range present {
+				if v.kind == RW && (p.Fixed || o.Fixed) {
+					continue
+				}
 				isReentry := p.Owner == o.Owner
 				isHandoff := v.kind != RW && gone[key{p.Process, p.ID}] <= o.End
 				joinsReaders := p.Call == Read && o.Call == Read
