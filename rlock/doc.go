@@ -48,7 +48,8 @@
 //
 // A client's turn lasts for a time slice of 20 round trips, between 10 and 200 ms. In that time the client passes the lock
 // among its callers without releasing it in Redis. A write lock, or a plain lock with [Lease], passes only in a backlog,
-// that is, to a caller that has already waited longer than a slice.
+// that is, to a caller that has already waited longer than a slice. The waiting clients share 300 ms for that: a client that
+// joined the queue in tenth place passes such a lock for at most 30 ms.
 //
 // That has two prices. Consecutive holds can have the same [Hold.Owner]. And other callers wait for a slice and its last
 // hold, for each client ahead of them. So on a saturated name, short waits fail more often, and a [MultiLock] waits longer.

@@ -29,10 +29,12 @@ import (
 // holds earlier members, but at most a second per round, and at most a third of a fixed Lease. So multi locks can't
 // deadlock, neither with each other nor with code that nests the same locks.
 //
-// Other callers can still overtake a call repeatedly, in two cases:
+// Other callers can still overtake a call repeatedly, in these cases:
 //
 //   - The members after the first are so busy that waiting for all of them takes over a second. An example is four
-//     members that each have a queue of 400 ms.
+//     members that each have a queue of 400 ms. About 20 clients that saturate a renewed plain or fenced lock reach
+//     that limit at a round trip of 2 ms, and fewer do on a slower link.
+//   - The client gets no notifications, and several members are saturated.
 //   - Other code nests the same locks in another order. If one holder keeps a member throughout such a wait, the
 //     client stops waiting for that member while it holds others, for up to 30 s.
 //

@@ -82,6 +82,9 @@ func (e *entry) onGrantedLocked(now time.Time, c *command, sentAt time.Time, res
 			slice = 0
 		}
 		e.claim.acquired(now, req, holderID, max(c.args.Lease, res.ttl), slice)
+		if c.line.id == lineExclusive {
+			e.claim.passBacklogUntil(now.Add(e.active.contention.takeBacklogShare()))
+		}
 	}
 	e.claim.setSynced(c.args.counts())
 	e.active.contention.onGranted()
@@ -185,6 +188,10 @@ func (e *entry) onBusyLocked(now time.Time, c *command, res result) {
 	case l.blocking == 0:
 	case l.id == lineReaders:
 		e.subscribeLocked(l, c.args.Channel)
+		if t := l.ticket; t != nil {
+			t.missed.record(now, res.readerTicket)
+			interval = t.missed.pollInterval(now, interval)
+		}
 	default:
 		if res.clients.OfferEnds > 0 && ttl == 0 { // the lock is free, but offered to another client
 			ttl = -1

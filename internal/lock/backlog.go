@@ -14,6 +14,10 @@ import (
 // doesn't pass in memory, because a fixed lease must count from a command, and nobody may enter after a loss. No grant
 // exists until the reply arrives, so an outage never looks like a busy lock.
 
+// backlogRound is the time that the waiting clients share for these handoffs. With a whole slice for each, a round of a long
+// queue would exceed the second for which a multi lock waits while it holds other members.
+const backlogRound = 300 * time.Millisecond
+
 // canHandOffByUpdateLocked reports whether cmdHandoff may pass the claim to w.
 func (e *entry) canHandOffByUpdateLocked(now time.Time, w *waiter) bool {
 	switch {

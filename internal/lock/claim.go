@@ -50,6 +50,7 @@ type claim struct {
 	reservedUntil serverMillis  // minimum hold time of the grants that have ended
 	slice         time.Duration // length of this client's time slice
 	sliceEnd      time.Time     // its end
+	backlogEnd    time.Time     // the end of its share of backlogRound
 	passable      bool          // another caller may take it over: it is exclusive and not fair, and its holder ID names no owner
 	sharedUntil   time.Time     // readers may join in memory until then
 }
@@ -84,13 +85,14 @@ func (c *claim) String() string {
 // acquired moves from none or uncertain to owned: Redis granted an acquire. It forgets the previous claim.
 func (c *claim) acquired(now time.Time, req *request, holderID string, lease, slice time.Duration) {
 	*c = claim{
-		owned:    true,
-		kind:     req.kind,
-		holderID: holderID,
-		maxLease: lease,
-		slice:    slice,
-		sliceEnd: now.Add(slice),
-		passable: req.kind.Mode == Write && !req.kind.isFair() && req.scope.Owner == nil,
+		owned:      true,
+		kind:       req.kind,
+		holderID:   holderID,
+		maxLease:   lease,
+		slice:      slice,
+		sliceEnd:   now.Add(slice),
+		backlogEnd: now.Add(slice),
+		passable:   req.kind.Mode == Write && !req.kind.isFair() && req.scope.Owner == nil,
 	}
 }
 
@@ -183,6 +185,9 @@ func (c *claim) handoffSent(lease time.Duration) {
 	c.synced = unknownCounts
 	c.leaseRequested(lease)
 }
+
+// passBacklogUntil limits the handoffs of backlog.go.
+func (c *claim) passBacklogUntil(t time.Time) { c.backlogEnd = t }
 
 // stopPassing keeps further exclusive callers from taking the claim over.
 func (c *claim) stopPassing() { c.passable = false }

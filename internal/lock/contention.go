@@ -16,7 +16,8 @@ type contention struct {
 	busyCount    int // busy replies since the last grant, or since the lock last changed hands
 	lastBusy     busyReply
 	redissonSeen time.Time
-	writerAhead  bool // the readers' last attempt found them behind a waiting writer
+	joinedAt     sched.Place // in the queue of clients, since the last exclusive claim
+	writerAhead  bool        // the readers' last attempt found them behind a waiting writer
 }
 
 // busyReply is who held the lock at an attempt, and for how long.
@@ -39,6 +40,7 @@ func (c *contention) onBusy(now time.Time, line lineID, res result) {
 		c.busyCount = 0
 	}
 	c.busyCount++
+	c.joinedAt = max(c.joinedAt, res.clients.Place) // a ticket moves up from there
 	c.lastBusy = busyReply{holderID: res.holderID, ttl: res.heldFor, at: now}
 	if isRedisson(res.holderID) {
 		c.redissonSeen = now
@@ -70,4 +72,11 @@ func (c *contention) slice(now time.Time, roundTrip time.Duration) time.Duration
 		return sched.ShortSlice(roundTrip)
 	}
 	return sched.Slice(roundTrip)
+}
+
+// takeBacklogShare returns this client's share of backlogRound for a turn that begins now, and forgets its place.
+func (c *contention) takeBacklogShare() time.Duration {
+	place := max(c.joinedAt, sched.Front)
+	c.joinedAt = sched.Unqueued
+	return backlogRound / time.Duration(place)
 }

@@ -91,7 +91,7 @@ func (e *entry) handoffCommandLocked(now time.Time) *command {
 		c := e.acquireCommandLocked(now, w)
 		c.ops = e.pending
 		return c
-	case e.canHandOffByUpdateLocked(now, w):
+	case e.canHandOffByUpdateLocked(now, w) && !now.After(e.claim.backlogEnd):
 		return e.newHandoffLocked(now)
 	}
 	return nil

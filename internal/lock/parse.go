@@ -36,6 +36,8 @@ type result struct {
 	writerWaits bool         // after a read-write lock's grant or update, or a reader's busy reply
 	clients     sched.Status // after a busy reply or a release
 
+	readerTicket readerTicket // after a reader's busy reply
+
 	// Of a fair lock.
 	head    string   // the first ticket, if the lock is free
 	missing []string // the refreshed tickets that aren't in the queue
@@ -124,7 +126,7 @@ func parseGrant(list elements) result {
 	return res
 }
 
-// parseBusy parses {…, TTL, holder ID, status of the queue of clients}.
+// parseBusy parses {…, TTL, holder ID, status of the queue of clients, readers' ticket}.
 func parseBusy(list elements) result {
 	res := parseHeader(list)
 	res.code = codeBusy // also if another library holds the lock
@@ -132,10 +134,12 @@ func parseBusy(list elements) result {
 	res.heldFor = res.ttl
 	res.holderID = list.text(3)
 	res.clients = sched.ParseStatus(list.text(4))
+	res.readerTicket = readerTicket(list.number(5))
 	return res
 }
 
-// parseBehindWriter parses the refusal of a reader because a writer waits: {…, time to retry, TTL, 1, holder ID}.
+// parseBehindWriter parses the refusal of a reader because a writer waits:
+// {…, time to retry, TTL, 1, holder ID, readers' ticket}.
 func parseBehindWriter(list elements) result {
 	res := parseHeader(list)
 	res.ttl = list.ttl(2)
@@ -145,6 +149,7 @@ func parseBehindWriter(list elements) result {
 	}
 	res.writerWaits = true
 	res.holderID = list.text(5)
+	res.readerTicket = readerTicket(list.number(6))
 	return res
 }
 

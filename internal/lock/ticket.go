@@ -35,10 +35,11 @@ type ticket struct {
 	waiter     *waiter // that it was created for
 	state      ticketState
 
-	requeued         bool      // it has gone to the end of a fair lock's queue because its waiter's deadline is near
-	maybeGranted     bool      // the reply to a fair lock's attempt for it was lost or stale
-	mayReappearUntil time.Time // an attempt without a reply may still create it until then
-	errAfterDequeue  error     // of a waiterUndoing
+	requeued         bool         // it has gone to the end of a fair lock's queue because its waiter's deadline is near
+	maybeGranted     bool         // the reply to a fair lock's attempt for it was lost or stale
+	mayReappearUntil time.Time    // an attempt without a reply may still create it until then
+	errAfterDequeue  error        // of a waiterUndoing
+	missed           missedPhases // of readers
 }
 
 func newTicket(w *waiter) *ticket {

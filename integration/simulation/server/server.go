@@ -25,9 +25,10 @@ import (
 // Server runs one command after the other, a script as one of them. Its time is the
 // bubble's, or is off by some.
 type Server struct {
-	mini       *miniredis.Miniredis
-	dispatcher *mini.Server // of mini, which forgets it at Close while commands may still run
-	messages   atomic.Int64 // see Messages
+	mini          *miniredis.Miniredis
+	dispatcher    *mini.Server // of mini, which forgets it at Close while commands may still run
+	messages      atomic.Int64 // see Messages
+	deniesPublish atomic.Bool
 
 	busy    sync.Mutex                // one command at a time
 	current atomic.Pointer[mini.Peer] // whose command runs
@@ -82,6 +83,9 @@ func (s *Server) Serve(c net.Conn) {
 // Messages returns the number of pub/sub messages that the server has sent: one for each subscriber of each PUBLISH.
 func (s *Server) Messages() int64 { return s.messages.Load() }
 
+// DenyPublish makes the server refuse PUBLISH from now on, also in scripts, as an ACL can.
+func (s *Server) DenyPublish() { s.deniesPublish.Store(true) }
+
 // countingConn counts the pub/sub messages that are written to a connection.
 type countingConn struct {
 	net.Conn
@@ -97,6 +101,10 @@ func (c countingConn) Write(p []byte) (int, error) {
 
 // hook runs before every command, those of scripts included, and in its place.
 func (s *Server) hook(c *mini.Peer, cmd string, args ...string) bool {
+	if cmd == "PUBLISH" && s.deniesPublish.Load() {
+		c.WriteError("NOPERM no permission for 'publish'")
+		return true
+	}
 	if c == s.inner.peer || c == s.current.Load() {
 		return false // it is done as usual
 	}
