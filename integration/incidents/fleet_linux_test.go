@@ -71,7 +71,7 @@ func TestLargeFleetIsServedWhenAStallEnds(t *testing.T) {
 				plain = runFleet(t, topology.Single, patientControl, *fleetSize, freeze, length).longestWait
 			})
 			// A client of New must suspect a dead link, and so opens some connections.
-			for s, later := range map[setup]time.Duration{opened: time.Second, patient: muchLater} {
+			for s, later := range map[setup]time.Duration{opened: time.Second, patient: 3 * time.Second} {
 				t.Run(string(s), func(t *testing.T) {
 					got := runFleet(t, topology.Single, s, *fleetSize, freeze, length)
 					assert.Zero(t, got.lost)

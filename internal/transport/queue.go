@@ -246,6 +246,7 @@ func (s *server) finish(b *batch) {
 	}
 	if err == nil || IsReply(err) {
 		c.silentSince = now
+		s.batches.byClass[readOnly].silentSince = now // a server that runs writes runs queries too
 		s.conns.silentSince = now
 		if s.batches.inFlight() == 0 {
 			s.conns.silentSince = time.Time{}

@@ -13,7 +13,7 @@ import (
 // for a reply until Config.StallTimeout. These have shorter timeouts:
 //
 //   - Dials, the slot map and the sentinels, because another server may answer.
-//   - Renewals whose lease is nearly over, because their timeout comes from what is left of it.
+//   - Renewals, if half of their remaining lease is shorter.
 //   - Callers, for whom the server is unavailable once it has been silent for Config.ReadTimeout.
 
 // HubTasks is the pubsub.Tasks of a client. It also brings the hub the stall timeout, which is no public setting.
@@ -46,8 +46,8 @@ func (cfg *Config) limitTimeInQueue(timeout time.Duration) (<-chan struct{}, con
 	return ctx.Done(), cancel
 }
 
-// timeoutAfterQueue returns the timeout of a batch that leaves. A renewal that has waited has less of its lease left, so it
-// must not keep a connection from the next attempt for the whole stall timeout.
+// timeoutAfterQueue returns the timeout of a batch that leaves. A renewal that has waited has less of its lease left. With its
+// first timeout, it could keep a connection from the next attempt until that lease ends.
 func (cfg *Config) timeoutAfterQueue(b *batch) time.Duration {
 	if cfg.StallTimeout == 0 || b.timeout == 0 {
 		return b.timeout
