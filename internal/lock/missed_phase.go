@@ -4,7 +4,7 @@ import "time"
 
 // A read phase begins with a writer's release, and ends long before the next regular poll. So readers that get no
 // notifications would miss every phase. They can't tell that from their subscription, because PUBLISH may be what is denied.
-// But Redis shows it: the writer after a phase removes the tickets that are left. Readers that find their ticket gone
+// But Redis shows it: the tickets that are left after a phase are removed. Readers that find their ticket gone
 // therefore poll faster for a while, as package sched does for the queue of clients.
 
 // missedPhasePoll is half of a read phase.
@@ -16,7 +16,7 @@ type readerTicket int64
 const (
 	readerTicketNone readerTicket = 0 // the attempt has stored none
 	readerTicketKept readerTicket = 1
-	readerTicketNew  readerTicket = 2 // it was missing, or its phase is over
+	readerTicketNew  readerTicket = 2
 )
 
 // missedPhases is what the readers that share a ticket have missed.

@@ -66,7 +66,9 @@ func crowdsOf(lock locker) []party {
 	return []party{{"renewed", lock, renewed}, {"lease", lock, leased}, {"owners", lock, owned}}
 }
 
-var readWriteCrowds = []party{{"readers", readLock, renewed}, {"writers", writeLock, renewed}, {"owners", writeLock, owned}}
+var readWriteCrowds = []party{
+	{"readers", readLock, renewed}, {"writers", writeLock, renewed}, {"lease", writeLock, leased}, {"owners", writeLock, owned},
+}
 
 // meeting is one cell of the table.
 type meeting struct {
@@ -91,7 +93,7 @@ func TestEveryWaiterIsServedBesideEveryCrowd(t *testing.T) {
 		{party{"reader", readLock, renewed}, one, readWriteCrowds},
 		{party{"writer", writeLock, renewed}, one, readWriteCrowds},
 		{party{"multi", usualLock, renewed}, two, crowdsOf(usualLock)},
-		{party{"multi-writer", writeLock, renewed}, two, readWriteCrowds[:2]},
+		{party{"multi-writer", writeLock, renewed}, two, readWriteCrowds},
 	} {
 		for _, crowd := range row.crowds {
 			for _, clients := range []int{3, 32} {

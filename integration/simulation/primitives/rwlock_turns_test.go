@@ -122,3 +122,27 @@ func TestPauseBetweenAWritersAttemptsAdmitsReaders(t *testing.T) {
 		require.InDelta(s, wait, longest, float64(10*bubble.RoundTrip), "a reader waits for one attempt at most")
 	})
 }
+
+// Another reader arrives between the end of the phase and the next write.
+func TestLaterReaderHidesNoMissedPhase(t *testing.T) {
+	play(t, func(s scene) {
+		proxy, client := s.ConnectVia()
+		proxy.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe"), Do: noPermission})
+		defer s.keepWriting(2 * time.Second)()
+		var others sync.WaitGroup
+		defer others.Wait()
+		for _, arrival := range []time.Duration{time.Second, 3200 * time.Millisecond} {
+			l := reader(s)
+			others.Go(func() {
+				time.Sleep(arrival)
+				assert.NoError(s, l.Do(s.Ctx, func(context.Context) error {
+					time.Sleep(1500 * time.Millisecond)
+					return nil
+				}))
+			})
+		}
+		time.Sleep(bubble.Moment)
+		// The second phase lasts from 5.5 to 6.5 s, between two regular polls.
+		require.NoError(s, client.RWLock(lockName).Read().Do(s.Ctx, nothing, holdfast.Wait(7500*time.Millisecond)))
+	})
+}
