@@ -201,13 +201,13 @@ func TestLocksReportsProgress(t *testing.T) {
 
 	seedUnrelated(t, srv.Client(t), 500)
 	all := progress(srv.Client(t))
-	require.Len(t, all, 15, "five passes of four steps, the last of which doesn't report")
+	require.Len(t, all, 3, "one scan of four steps, the last of which doesn't report")
 	for i, p := range all {
-		require.Equal(t, inspect.Progress{Done: i + 1 + i/3, Total: 20}, p)
+		require.Equal(t, inspect.Progress{Done: i + 1, Total: 4}, p)
 	}
 
 	all = progress(srv.Client(t, func(o *redis.Options) { o.Username, o.Password = "app", "pw" }))
-	require.Equal(t, inspect.Progress{Done: 19}, all[len(all)-1], "the total is unknown without DBSIZE")
+	require.Equal(t, inspect.Progress{Done: 3}, all[len(all)-1], "the total is unknown without DBSIZE")
 }
 
 // A name that exists throughout is found once, while other names are added and deleted.

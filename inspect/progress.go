@@ -32,7 +32,7 @@ type meter struct {
 	done     int
 }
 
-// step counts one SCAN, and reports if its pass continues.
+// step counts one SCAN, and reports if the scan of its server continues.
 func (m *meter) step(continues bool) {
 	m.done++
 	if m.report == nil || !continues {
@@ -45,8 +45,8 @@ func (m *meter) step(continues bool) {
 	m.report(p)
 }
 
-// scansPerPass estimates how many SCAN commands visit all keys of the nodes once. It returns 0 if that is unknown.
-func scansPerPass(ctx context.Context, s *core.Services, nodes []script.Node, count int64) (scans int) {
+// estimateScans estimates how many SCAN commands visit all keys of the nodes. It returns 0 if that is unknown.
+func estimateScans(ctx context.Context, s *core.Services, nodes []script.Node, count int64) (scans int) {
 	for _, node := range nodes {
 		size, err := core.Query(ctx, s, node.Size)
 		if err != nil {

@@ -1,0 +1,116 @@
+package inspect
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-go/holdfast/internal/job"
+	"github.com/holdfast-go/holdfast/internal/keys"
+)
+
+// The helper keys through which a primitive without a main key is found.
+const (
+	tokenPrefix   = "redisson_lock_token:" // a free fenced lock
+	queuePrefix   = "redisson_lock_queue:" // a free fair lock with waiters
+	permitsSuffix = ":timeout"             // a semaphore whose limit is an argument
+)
+
+// A search selects the primitives and jobs whose main keys match a pattern.
+type search struct {
+	pattern     string
+	onlyJobs    bool
+	skipsTokens bool
+}
+
+// scanPattern returns the pattern for SCAN. Every helper key contains its main key, so one scan finds both.
+func (s search) scanPattern() string {
+	if s.onlyJobs {
+		return s.pattern + ":holdfast:*job"
+	}
+	inner := strings.TrimLeft(s.pattern, "*")
+	inner = strings.TrimRight(inner, `*\`) // a backslash would escape the star that follows
+	if inner == "" {
+		return "*" // for this pattern, Redis skips the matching
+	}
+	return "*" + inner + "*"
+}
+
+// mainKeys returns the matching main keys of the primitives and of the jobs that the keys of a scan may belong to.
+func (s search) mainKeys(found []string) (primitives, jobs []string) {
+	for _, key := range found {
+		jobs = append(jobs, mainKeyOfRecord(key))
+		if !s.onlyJobs {
+			primitives = append(primitives, skipHelper(key), s.mainKeyOfHelper(key))
+		}
+	}
+	isOther := func(key string) bool { return key == "" || !matchGlob(s.pattern, key) }
+	return slices.DeleteFunc(primitives, isOther), slices.DeleteFunc(jobs, isOther)
+}
+
+// mainKeyOfHelper returns the main key of a token, a fair lock's queue or a set of permits, or "" for any other key.
+func (s search) mainKeyOfHelper(key string) string {
+	if rest, ok := strings.CutPrefix(key, tokenPrefix); ok {
+		if s.skipsTokens {
+			return ""
+		}
+		return unwrap(rest)
+	}
+	if rest, ok := strings.CutPrefix(key, queuePrefix); ok {
+		return unwrap(rest)
+	}
+	switch rest, ok := strings.CutSuffix(key, permitsSuffix); {
+	case !ok:
+		return ""
+	case strings.HasPrefix(s.pattern, "{"): // all names have their own hash tag
+		return rest
+	default:
+		return unwrap(rest)
+	}
+}
+
+// mainKeyOfRecord reverses job.RecordKey. It returns "" for any other key.
+func mainKeyOfRecord(key string) string {
+	if !strings.HasSuffix(key, ":job") {
+		return ""
+	}
+	main, hasOwnTag := strings.CutSuffix(key, ":holdfast:job")
+	if !hasOwnTag {
+		main, _, _ = strings.Cut(key, ":holdfast:{")
+	}
+	if job.RecordKey(main) != key || keys.Check(main) != nil {
+		return ""
+	}
+	return main
+}
+
+// unwrap returns the name in a helper key's hash tag: s without the added braces, or s itself if the name has its own.
+// It returns "" if s has no braces.
+func unwrap(s string) string {
+	if inner, ok := strings.CutPrefix(s, "{"); ok {
+		if inner, ok := strings.CutSuffix(inner, "}"); ok && !strings.ContainsAny(inner, "{}") {
+			return inner
+		}
+	}
+	if !strings.Contains(s, "{") {
+		return ""
+	}
+	return s
+}
+
+// skipHelper returns key, or "" if it is a helper key.
+func skipHelper(key string) string {
+	for _, label := range []string{tokenPrefix, queuePrefix, "redisson_lock_timeout:", "redisson_unlock_latch:"} {
+		if strings.HasPrefix(key, label) {
+			return ""
+		}
+	}
+	// The expression is slow, and most keys contain neither word.
+	if (strings.Contains(key, ":holdfast:") || strings.Contains(key, ":rwlock_timeout:")) && private.MatchString(key) {
+		return ""
+	}
+	return key
+}
+
+// private matches the suffixed helper keys that no other program would create.
+var private = regexp.MustCompile(`(?s):holdfast:(\{.*\}:)?(alive|writers|readers|leader|opened|priority|queue(:\d+)?(:tickets)?|queue:limits|group|job|result|last:[\w-]+|rate:\S+)$|:rwlock_timeout:\d+$`)
