@@ -87,7 +87,7 @@ type Locker interface {
 	//
 	// Without an explicit owner, IsHeld is false for the context that was passed to Lock, unless that
 	// call was a re-entry. The reason is that another goroutine may have locked with the same context.
-	// The client logs a warning, once for each pair of source lines that call Lock and IsHeld. Don't use
+	// The client logs a warning, at most once an hour for each line that calls IsHeld. Don't use
 	// IsHeld to decide whether to unlock: keep the Hold, and defer its Unlock.
 	//
 	// If Redis replies, its answer is the result. Without a reply, as in an outage or if ctx is done,

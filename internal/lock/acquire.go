@@ -167,6 +167,7 @@ func (e *entry) onBusyLocked(now time.Time, c *command, res result) {
 	}
 	for _, try := range l.tries.list() {
 		if try.hasReply() {
+			e.warnLeavingWaiterLocked(now, try, nil) // a reader behind a writer that waits for a local reader
 			e.failWaiterLocked(try, e.errBusyLocked(&try.req, e.active.contention.lastError(e.name, &try.req)))
 		}
 	}

@@ -48,16 +48,27 @@ func (e *entry) warnSlowWaitersLocked(now time.Time) {
 	}
 }
 
-// warnLeavingWaiterLocked warns about a waiter whose deadline passes before report.Stuck, if the hold that has blocked it
-// looks like its own: that hold lasts although its context has ended too. cancelErr is as for cancelWaiterLocked.
+// warnLeavingWaiterLocked warns about a waiter that gives up before report.Stuck, if the hold that has blocked it
+// looks like its own. cancelErr is as for cancelWaiterLocked.
 func (e *entry) warnLeavingWaiterLocked(now time.Time, w *waiter, cancelErr error) {
-	if w.state != waiterWaiting || !errors.Is(cancelErr, context.DeadlineExceeded) || now.Sub(w.req.start) < deadlockWarnAfter {
+	isAtDeadline := errors.Is(cancelErr, context.DeadlineExceeded)
+	givesUp := w.req.blocks && !errors.Is(cancelErr, errs.ErrClosed) // a quorum cancels its members when its Wait ends
+	if w.state != waiterWaiting || w.isWarnedOf || !givesUp || now.Sub(w.req.start) < deadlockWarnAfter {
 		return
 	}
-	if g := e.lastingBlockerLocked(w); g != nil && task.IsClosed(g.callerDone) && !w.isWarnedOf {
-		// With a message of its own, it doesn't suppress the warning about a real hang at that line.
+	// With messages of their own, these don't suppress the warning about a call that stays blocked at that line.
+	switch g := e.lastingBlockerLocked(w); {
+	case g == nil:
+	case isAtDeadline && task.IsClosed(g.callerDone): // the hold lasts although its context has ended too
 		e.warnSelfDeadlockLocked(w, g.callSite, anotherHoldMessage+"; this call has reached its deadline")
+	case now.Sub(g.since) >= report.Stuck && !g.mayBeCooldown(): // the holder may be repeating this call
+		e.warnSelfDeadlockLocked(w, g.callSite, anotherHoldMessage+"; this call has given up")
 	}
+}
+
+// mayBeCooldown reports whether g may be a fixed lease that is left to expire. No work has asked for its context then.
+func (g *grant) mayBeCooldown() bool {
+	return g.lease != nil && !g.lease.isRenewed() && g.cancel == nil
 }
 
 // lastingBlockerLocked returns a local hold that has blocked w for its whole wait, or nil. A call that waits for its own

@@ -16,19 +16,41 @@ import (
 
 // warnIsHeldOverlooks logs that IsHeld is false for a context that a live hold may have been acquired with.
 func (l *Lock) warnIsHeldOverlooks(scope *owner.Scope, asked hold.CallSite) {
-	l.warnOverlooked(scope, asked, isSameScope, "holdfast: IsHeld is false for a context that may have acquired the hold, so the lock may leak: "+
+	l.warnOverlooked(l.acquiredWith(scope, l.kind.Mode, isSameScope), asked, "holdfast: IsHeld is false for a context that may have acquired the hold, so the lock may leak: "+
 		"keep the hold, defer its Unlock, and pass on its Context()")
 }
 
 // WarnUnlockOverlooks logs that Unlock has found no hold for ctx, although a live one may have been acquired with ctx or
 // a context around it. err is the error of Unlock.
 func (l *Lock) WarnUnlockOverlooks(ctx context.Context, err error, asked hold.CallSite) {
-	notHeld, ok := errors.AsType[*errs.NotHeldError](err)
-	wasNeverHeld := ok && notHeld.Reason == errs.NeverHeld
-	if wasNeverHeld || errors.Is(err, errs.ErrNoOwner) {
-		l.warnOverlooked(owner.ScopeOf(ctx), asked, isSameOrInnerScope, "holdfast: Unlock released nothing for a context that may have acquired the hold, so the lock may leak: "+
-			"keep the hold that Lock returns, and defer its Unlock")
+	const message = "holdfast: Unlock released nothing for a context that may have acquired the hold, so the lock may leak: "
+	notHeld, isNotHeld := errors.AsType[*errs.NotHeldError](err)
+	if !isNotHeld && !errors.Is(err, errs.ErrNoOwner) {
+		return
 	}
+	scope := owner.ScopeOf(ctx)
+	wasNeverHeld := !isNotHeld || notHeld.Reason == errs.NeverHeld
+	if wasNeverHeld {
+		if g := l.acquiredWith(scope, l.kind.Mode, isSameOrInnerScope); g != nil {
+			l.warnOverlooked(g, asked, message+"keep the hold that Lock returns, and defer its Unlock")
+			return
+		}
+	}
+	if wasNeverHeld || scope.Owner != nil { // an owner's error may describe any of its earlier holds
+		l.warnOverlooked(l.otherSideOf(scope), asked, message+"the hold is on the other side of the read-write lock")
+	}
+}
+
+// otherSideOf is acquiredWith for the other mode. It ignores the read hold of a downgrade, after which a deferred Unlock of the
+// writer is meant to find nothing.
+func (l *Lock) otherSideOf(scope *owner.Scope) *grant {
+	if l.kind.Mode == Read {
+		return l.acquiredWith(scope, Write, isSameOrInnerScope)
+	}
+	if g := l.acquiredWith(scope, Read, isSameOrInnerScope); g != nil && g.root.kind.Mode == Read {
+		return g
+	}
+	return nil
 }
 
 // scopeMatch reports whether a call from scope may be about a hold that was acquired in the scope taken.
@@ -42,8 +64,9 @@ func isSameOrInnerScope(scope, taken *owner.Scope) bool {
 	return scope.Within(taken) || (scope.Owner == nil && taken.ID() == owner.ID{}) // nothing is within the empty scope
 }
 
-func (l *Lock) warnOverlooked(scope *owner.Scope, asked hold.CallSite, matches scopeMatch, message string) {
-	if g := l.acquiredWith(scope, matches); g != nil {
+// warnOverlooked logs message about g, unless g is nil.
+func (l *Lock) warnOverlooked(g *grant, asked hold.CallSite, message string) {
+	if g != nil {
 		l.svc.WarnAboutCode(asked, message, "name", l.Name(), "taken", g.callSite, "asked", asked)
 	}
 }
@@ -52,12 +75,12 @@ func (l *Lock) warnOverlooked(scope *owner.Scope, asked hold.CallSite, matches s
 const maxOverlookedScan = 16
 
 // acquiredWith returns a live grant that was acquired within scope, or else a recent one that matches, or nil.
-func (l *Lock) acquiredWith(scope *owner.Scope, matches scopeMatch) *grant {
+func (l *Lock) acquiredWith(scope *owner.Scope, mode Mode, matches scopeMatch) *grant {
 	e := l.ref()
 	defer e.unref()
 	e.lock()
 	defer e.unlock()
-	if g := e.latestWithinLocked(scope, l.kind.Mode); g != nil {
+	if g := e.latestWithinLocked(scope, mode); g != nil {
 		return g
 	}
 	left := maxOverlookedScan
@@ -66,7 +89,7 @@ func (l *Lock) acquiredWith(scope *owner.Scope, matches scopeMatch) *grant {
 		if taken.Owner != nil && taken.Owner.IsInternal() { // a quorum gives its members an owner of its own
 			taken.Owner = nil
 		}
-		if g.isReleasable(l.kind.Mode) && matches(scope, &taken) {
+		if g.isReleasable(mode) && matches(scope, &taken) {
 			return g
 		}
 		if left--; left == 0 {

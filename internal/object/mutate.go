@@ -113,7 +113,7 @@ func (o *Object) send(ctx context.Context, operation numbered.Operation, onLateR
 
 func (o *Object) logUndelivered(op string, err error) {
 	if err != nil {
-		o.Svc.Log.Error("holdfast: something that was to be released may not have arrived",
+		o.Svc.Log.Error("holdfast: a release may not have reached Redis; permits, a count-down or a refund may be lost",
 			"request", op, "name", o.name, "cause", err)
 	}
 }

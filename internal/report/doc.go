@@ -24,6 +24,15 @@
 // from the same values, and waits that begin later don't change it. A writer that only keeps a reader out is the victim
 // only if no other wait can be, and no other writer waits. A call of Ensure fails in place of a wait in the creation.
 //
+// # Two detectors of a hang
+//
+// Package lock (diagnose.go) sees the waits behind a hold of the same client. It needs no snapshot and no Redis, names both
+// lines, and also sees a call that gives up and is repeated. It logs "waiting for another hold" or "waiting for itself?".
+//
+// This package (slow.go) sees every lock and semaphore, and waits for other clients or for Redis, but only a call that is
+// still blocked at a snapshot. It logs "slow wait". Without a logger it waits a little longer than [Stuck], and omits a
+// wait that package lock has explained, so that one hang gets one record. A logger gets both.
+//
 // # Files
 //
 //	record.go    the stored form of a report
@@ -31,11 +40,12 @@
 //	encode.go    choosing what fits into a report
 //	calls.go     the waits of primitives that have no list of their own
 //	reporter.go  the timer, and when a report is written
-//	store.go     writing and reading in Redis
+//	store.go     writing and reading in Redis, with report.lua and reports.lua
 //	room.go      whose waits are stored when many clients report
 //	slow.go      the log record of a slow wait; slow_limit.go says which are logged
 //	permits.go   which semaphores the client holds permits of
 //	graph.go     finding cycles
+//	possible.go  cycles that no context proves
 //	writers.go   the writers that a reader in a cycle is queued behind
-//	detect.go    confirming and breaking them
+//	detect.go    confirming and breaking deadlocks
 package report

@@ -1,6 +1,9 @@
 package report
 
-import "sync"
+import (
+	"sync"
+	"time"
+)
 
 // maxCountedNames bounds the memory of heldPermits. A plain semaphore's permits may never be released by their process.
 const maxCountedNames = 16_384
@@ -8,7 +11,13 @@ const maxCountedNames = 16_384
 // heldPermits counts the permits that a client has acquired and not released, for the hint in a slow wait's record.
 type heldPermits struct {
 	mu    sync.Mutex
-	byKey map[string]int64
+	byKey map[string]permitCount
+}
+
+type permitCount struct {
+	held       int64
+	heldSince  time.Time // when held rose above 0
+	releasedAt time.Time // zero if none was released since then
 }
 
 // CountPermits records that the client has acquired n permits of a semaphore, or has given up -n. r may be nil.
@@ -19,25 +28,35 @@ func (r *Reporter) CountPermits(key string, n int64) {
 	p := &r.permits
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	held := p.byKey[key] + n
-	if held <= 0 {
+	count, isKnown := p.byKey[key]
+	count.held += n
+	if count.held <= 0 {
 		delete(p.byKey, key)
 		return
 	}
 	if p.byKey == nil {
-		p.byKey = make(map[string]int64)
+		p.byKey = make(map[string]permitCount)
 	}
-	if p.byKey[key] == 0 && len(p.byKey) >= maxCountedNames {
+	if !isKnown && len(p.byKey) >= maxCountedNames {
 		for other := range p.byKey { // any one
 			delete(p.byKey, other)
 			break
 		}
 	}
-	p.byKey[key] = held
+	if !isKnown {
+		count.heldSince = time.Now()
+	} else if n < 0 {
+		count.releasedAt = time.Now()
+	}
+	p.byKey[key] = count
 }
 
-func (p *heldPermits) has(key string) bool {
+// mayBlock reports whether the client's own permits may be what blocks a wait: it holds some, and has released none for Stuck.
+// A name without permits is forgotten, so permits that are younger than the wait may have followed a release.
+func (p *heldPermits) mayBlock(w *waitGroup) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.byKey[key] > 0
+	count, isHeld := p.byKey[w.Key]
+	mayFollowRelease := count.heldSince.After(w.Since) && time.Since(count.heldSince) < Stuck
+	return isHeld && !mayFollowRelease && time.Since(count.releasedAt) >= Stuck
 }

@@ -12,7 +12,7 @@ func TestPermitsThatAreNeverReleasedTakeBoundedMemory(t *testing.T) {
 	for i := range 2 * maxCountedNames {
 		key := strconv.Itoa(i)
 		r.CountPermits(key, 1)
-		require.True(t, r.permits.has(key))
+		require.EqualValues(t, 1, r.permits.byKey[key].held)
 	}
 	require.Len(t, r.permits.byKey, maxCountedNames)
 }

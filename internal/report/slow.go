@@ -13,13 +13,17 @@ import (
 // slowWait is a wait that may be logged.
 type slowWait struct {
 	*waitGroup
-	cause error // nil unless Redis fails
+	cause           error // nil unless Redis fails
+	hasStuckPermits bool  // see heldPermits.mayBlock
 }
 
 // recordKind is what records must share to count as repetitions, besides their line or name.
 func (w slowWait) recordKind() string {
 	if w.cause != nil {
 		return "slow wait for Redis"
+	}
+	if w.hasStuckPermits {
+		return "slow wait for the client's own permits"
 	}
 	return "slow wait for a holder"
 }
@@ -32,7 +36,7 @@ func (r *Reporter) dueWaits(s *Snapshot) []slowWait {
 	var waits []slowWait
 	for _, g := range slices.Concat(s.waits, s.unpublished) {
 		if g.Role != hold.Standing && r.slowLimit.covers(s, g) {
-			waits = append(waits, slowWait{g, r.causeOf(g)})
+			waits = append(waits, slowWait{g, r.causeOf(g), r.permits.mayBlock(g)})
 		}
 	}
 	return r.slowLimit.due(waits)
@@ -68,7 +72,7 @@ func (r *Reporter) logWaits(s *Snapshot, view View, own *Report, waits []slowWai
 		if w.cause != nil {
 			attrs = append(attrs, slog.Any("cause", w.cause))
 		}
-		attrs = append(attrs, slog.String("hint", r.hintFor(w)))
+		attrs = append(attrs, slog.String("hint", w.hint()))
 		r.cfg.Log.LogAttrs(slip.Admitted(), slog.LevelWarn, "holdfast: slow wait", attrs...)
 	}
 }
@@ -94,9 +98,9 @@ func (w slowWait) describeBlocker(blockers []Holder, now int64) []slog.Attr {
 	return []slog.Attr{slog.String("blocker", cmp.Or(ClientOf(string(Shorten(w.Blocker))), "unknown"))}
 }
 
-func (r *Reporter) hintFor(w slowWait) string {
+func (w slowWait) hint() string {
 	const intended = "ignore this if the wait is intended"
-	if w.cause == nil && r.permits.has(w.Key) {
+	if w.cause == nil && w.hasStuckPermits {
 		return "this process holds permits of this name, and a semaphore isn't reentrant: look for a nested call or a missing Release; " + intended
 	}
 	return intended

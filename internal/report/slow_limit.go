@@ -13,8 +13,8 @@ import (
 // Stuck is how long a call is blocked before a client without a logger says so.
 const Stuck = 10 * time.Second
 
-// slowLimit decides which slow waits are logged. A wait during a failure of Redis and a wait for a holder count separately,
-// so that neither hides the other.
+// slowLimit decides which slow waits are logged. Each recordKind has its own repetitions, so that none hides another at
+// the same line or name. With a logger, all kinds and names still share the cap of maxSlowLogs.
 type slowLimit interface {
 	// covers reports whether a wait is old enough to be logged, and of a kind that is.
 	covers(s *Snapshot, g *waitGroup) bool

@@ -101,7 +101,7 @@ func (a *Attempt) decode(reply numbered.Reply) Result {
 		reply.MaybeRan = false
 		unusable = a.Count
 	case reply.MaybeRan:
-		w.queue.loop.Log.Error("holdfast: nobody knows whether an acquisition that was left was granted: what it took is missing",
+		w.queue.loop.Log.Error("holdfast: outcome of a canceled acquire is unknown; permits may have leaked",
 			"request", w.What, "name", w.Name, "cause", reply.Err)
 	}
 	var err error

@@ -99,6 +99,12 @@ var lockMistakes = map[string]lockMistake{
 			return withLock(lock(), func() error { return withLock(rival(), nil) })
 		})
 	}},
+	"the outer context, with a repeated Wait": {"waiting for another hold of this process", func(s scene, _ *holdfast.Client, lock, rival func() rlock.Locker) {
+		s.repeatWaitInside(lock(), rival())
+	}},
+	"the same under a fixed lease": {"waiting for another hold of this process", func(s scene, _ *holdfast.Client, lock, rival func() rlock.Locker) {
+		s.repeatWaitInside(lock(), rival(), holdfast.Lease(time.Minute))
+	}},
 	"the literal finally": {"IsHeld is false", func(s scene, _ *holdfast.Client, lock, _ func() rlock.Locker) {
 		l := lock()
 		defer s.unlock(s.must(l.Lock(s.Ctx)))
@@ -125,6 +131,26 @@ var lockMistakes = map[string]lockMistake{
 	"a lease that is too short": {`level=ERROR msg="holdfast: hold lost"`, func(s scene, _ *holdfast.Client, lock, _ func() rlock.Locker) {
 		require.ErrorIs(s, lock().Do(s.Ctx, outlast, holdfast.Lease(time.Second)), holdfast.ErrLost)
 	}},
+}
+
+// repeatWaitInside waits for inner again and again while it holds outer, without the hold's context.
+func (s scene) repeatWaitInside(outer, inner rlock.Locker, opts ...rlock.Option) {
+	require.NoError(s, outer.Do(s.Ctx, func(context.Context) error {
+		for range 4 {
+			require.Empty(s, s.logged(""))
+			require.ErrorIs(s, inner.Do(s.Ctx, nothing, holdfast.Wait(3*time.Second)), holdfast.ErrNotAcquired)
+		}
+		return nil
+	}, opts...))
+}
+
+// unlockOtherSide makes that mistake with an owner that has used the lock correctly before.
+func unlockOtherSide(s scene, taken, other rlock.Locker) {
+	ctx := holdfast.WithOwner(s.Ctx)
+	s.unlock(take(s, ctx, other))
+	defer s.unlock(s.must(taken.Lock(ctx)))
+	require.ErrorIs(s, other.Unlock(ctx), holdfast.ErrNotHeld)
+	require.Regexp(s, `taken=\S+logger_test.go:\d+ asked=\S+logger_test.go:\d+`, s.logged(""))
 }
 
 func unlockUnderLaterLock(s scene, ctx context.Context, c *holdfast.Client, l rlock.Locker) {
@@ -169,6 +195,43 @@ var mistakes = map[string]mistake{
 		defer s.unlock(s.lock(l))
 		require.ErrorIs(s, l.Unlock(s.Ctx), holdfast.ErrNoOwner)
 		require.Regexp(s, `asked=primitives/client_without_logger_test.go:\d+`, s.logged("")[0])
+	}},
+	"the writer's Unlock for a reader": {"Unlock released nothing", func(s scene, c *holdfast.Client) {
+		unlockOtherSide(s, c.RWLock("a").Read(), c.RWLock("a").Write())
+	}},
+	"the reader's Unlock for a writer": {"Unlock released nothing", func(s scene, c *holdfast.Client) {
+		unlockOtherSide(s, c.RWLock("a").Write(), c.RWLock("a").Read())
+	}},
+	"a repeated read behind a writer": {"waiting for another hold of this process", func(s scene, c *holdfast.Client) {
+		var writing sync.WaitGroup
+		defer writing.Wait()
+		l := c.RWLock("a").Read()
+		defer s.unlock(s.lock(l))
+		writing.Go(func() { assert.NoError(s, s.Connect(holdfast.WithoutReports()).RWLock("a").Write().Do(s.Ctx, nothing)) })
+		time.Sleep(9 * time.Second)
+		require.ErrorIs(s, l.Do(s.Ctx, nothing, holdfast.Wait(3*time.Second)), holdfast.ErrNotAcquired)
+	}},
+	"a nested permit after a backlog at its line": {"isn't reentrant", func(s scene, c *holdfast.Client) {
+		withPermit := func(ctx context.Context, limit int64, work func(context.Context) error) error {
+			return c.ExpirableSemaphore("a").WithLimit(limit).Do(ctx, work)
+		}
+		for _, limit := range []int64{5, 1} {
+			var jobs sync.WaitGroup
+			for range 40 {
+				jobs.Go(func() {
+					assert.NoError(s, withPermit(s.Ctx, limit, func(context.Context) error {
+						time.Sleep(2 * time.Second)
+						return nil
+					}))
+				})
+			}
+			jobs.Wait()
+		}
+		s.requireShown("slow wait")
+		require.Empty(s, s.logged("isn't reentrant"))
+		s.hang(func(ctx context.Context) error {
+			return withPermit(ctx, 1, func(ctx context.Context) error { return withPermit(ctx, 1, nothing) })
+		})
 	}},
 	"a semaphore without its number": {"call TrySetPermits", func(s scene, c *holdfast.Client) {
 		s.hang(func(ctx context.Context) error { return c.Semaphore("a").Acquire(ctx, 1) })
@@ -273,6 +336,29 @@ func TestClientWithoutLoggerIsQuietAboutCorrectCode(t *testing.T) {
 			s.hang(func(ctx context.Context) error {
 				return s.Connect(holdfast.WithoutReports()).Lock("a").Do(ctx, nothing)
 			})
+		},
+		"a TryLock behind an old hold": func(s scene) {
+			l := s.Connect().Lock("a")
+			defer s.unlock(s.lock(l))
+			time.Sleep(time.Minute)
+			require.ErrorIs(s, bubble.ErrOf(l.TryLock(s.Ctx)), holdfast.ErrNotAcquired)
+		},
+		"a wait behind a cooldown": func(s scene) {
+			c := s.Connect()
+			require.NoError(s, c.Lock("reserved").Do(s.Ctx, nothing, holdfast.AtLeast(time.Hour)))
+			require.NoError(s, bubble.ErrOf(c.Lock("leased").TryLock(s.Ctx, holdfast.Lease(time.Hour))))
+			time.Sleep(time.Minute)
+			for _, name := range []string{"reserved", "leased"} {
+				require.ErrorIs(s, c.Lock(name).Do(s.Ctx, nothing, holdfast.Wait(3*time.Second)), holdfast.ErrNotAcquired)
+			}
+		},
+		"the writer's deferred Unlock after a downgrade": func(s scene) {
+			rw := s.Connect().RWLock("a")
+			ctx := holdfast.WithOwner(s.Ctx)
+			take(s, ctx, rw.Write())
+			defer s.unlock(take(s, ctx, rw.Read()))
+			require.NoError(s, rw.Write().Unlock(ctx))
+			require.ErrorIs(s, rw.Write().Unlock(ctx), holdfast.ErrNotHeld)
 		},
 		"a short outage": func(s scene) {
 			c := s.Connect()

@@ -56,7 +56,7 @@ func TestSettleDoesNotRefundAChargeThatWasNeverDelivered(t *testing.T) {
 		grant, remaining := uncertainSettle(s, p, c)
 		denied := p.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.Refusal("NOPERM this user has no permissions to run the 'evalsha' command")})
 		time.Sleep(time.Minute)
-		require.Contains(s, log.String(), "may not have arrived")
+		require.Contains(s, log.String(), "may not have reached Redis")
 		denied.Remove()
 		require.NoError(s, grant.Settle(s.Ctx, rquota.Cost("a", 20)))
 		require.EqualValues(s, 30, remaining())
