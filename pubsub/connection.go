@@ -58,8 +58,10 @@ type connection struct {
 
 // markAlive records that the connection was responsive at now.
 func (c *connection) markAlive(now time.Time) {
-	c.lastRead, c.deadAt = now, now.Add(2*pingAfter)
-	c.pinged, c.needsProbe = false, false
+	c.lastRead = now
+	c.deadAt = now.Add(2 * pingAfter)
+	c.pinged = false
+	c.needsProbe = false
 }
 
 // next returns the commands to send now, which share one verb, and how long to sleep if nothing happens. An error
@@ -86,7 +88,7 @@ func (l *link) next(now time.Time) (verb string, commands [][]string, sleep time
 		return "", nil, 0, errMoved
 	case due(c.deadAt), len(c.pending) > 0 && due(c.pendingFrom.Add(2*pingAfter)):
 		return "", nil, 0, errDead
-	case !c.pinged && (c.needsProbe || due(c.lastRead.Add(pingAfter))):
+	case !c.pinged && c.needsProbe, !c.pinged && due(c.lastRead.Add(pingAfter)):
 		c.pinged = true
 		if stallEnd := now.Add(l.hub.stallTimeout); stallEnd.After(c.deadAt) {
 			c.deadAt = stallEnd
@@ -113,9 +115,11 @@ func (l *link) next(now time.Time) (verb string, commands [][]string, sleep time
 	}
 	switch {
 	case len(wanted) > 0:
-		verb, commands = l.verbs.subscribe, l.sendLocked(wanted)
+		verb = l.verbs.subscribe
+		commands = l.sendLocked(wanted)
 	case len(unused) > 0:
-		verb, commands = l.verbs.unsubscribe, l.sendLocked(unused)
+		verb = l.verbs.unsubscribe
+		commands = l.sendLocked(unused)
 		// A waiter that arrives from now on gets a new topic, whose SUBSCRIBE waits for this reply.
 		for _, t := range unused {
 			l.dropLocked(t)
@@ -189,7 +193,8 @@ func (l *link) receive(msg any, replyErr error) (rejected string) {
 
 // handleReplyLocked handles the server's confirmation that a channel is subscribed or unsubscribed.
 func (l *link) handleReplyLocked(verb, channel string) {
-	c, t := l.conn, l.topics[channel]
+	c := l.conn
+	t := l.topics[channel]
 	switch {
 	case verb == shardedVerbs.unsubscribe && t != nil && t.confirmed:
 		l.retryLocked(t) // unsolicited: the slot has moved
@@ -198,7 +203,8 @@ func (l *link) handleReplyLocked(verb, channel string) {
 		return
 	case verb == l.verbs.subscribe:
 		t.confirmed = true
-		t.alone, t.routeDelay = false, 0
+		t.alone = false
+		t.routeDelay = 0
 		c.healthy = true
 		if task.IsClosed(t.ready) {
 			t.wakeAll() // messages may have been lost since the last confirmation

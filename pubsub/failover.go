@@ -102,7 +102,8 @@ func (h *Hub) masterAddr(ctx context.Context) (addr string, err error) {
 // watchMaster calls checkMaster or checkShard until the link has no connection or CLIENT INFO proves unsupported. Only one runs
 // per link, because a check can block for the read timeout and outlast several sessions.
 func (l *link) watchMaster() {
-	ctx, check := l.hub.tasks.Context(), l.checkMaster
+	ctx := l.hub.tasks.Context()
+	check := l.checkMaster
 	if l.isOfShard() {
 		check = l.checkShard
 	}
@@ -122,7 +123,8 @@ func (l *link) checkMaster(ctx context.Context) bool {
 	l.hub.mu.Lock()
 	connected := l.conn != nil
 	idle := connected && len(l.topics) > 0 && time.Since(l.conn.lastRead) >= masterCheckInterval
-	due := connected && (l.server == "" || idle)
+	isUnknown := connected && l.server == ""
+	due := isUnknown || idle
 	l.watchingMaster = connected
 	l.hub.mu.Unlock()
 	if !due {

@@ -92,7 +92,8 @@ func (l *link) addLocked(t *topic) {
 	if t.link != nil && t.link != l {
 		t.link.dropLocked(t)
 	}
-	t.link, t.confirmed = l, false
+	t.link = l
+	t.confirmed = false
 	l.topics[t.channel] = t
 	l.markUnsettledLocked(t)
 	if !l.running {
@@ -173,7 +174,8 @@ func (l *link) session() error {
 	ctx := l.hub.tasks.Context()
 	ps := l.begin().Subscribe(ctx) // without a channel go-redis neither connects nor subscribes
 	dead := make(chan error, 1)
-	sending, reading := ctx, false // until the connection is established
+	sending := ctx // until the connection is established
+	reading := false
 	defer func() {
 		_ = ps.Close() // stops read; an error changes nothing
 		for reading {
@@ -222,7 +224,8 @@ func (l *link) begin() redis.UniversalClient {
 	defer l.hub.mu.Unlock()
 	l.conn = &connection{begun: time.Now(), pending: make(map[string]bool)}
 	l.conn.markAlive(l.conn.begun)
-	if (l.masterAddr != nil || l.isOfShard()) && !l.watchingMaster {
+	mayFailOver := l.masterAddr != nil || l.isOfShard()
+	if mayFailOver && !l.watchingMaster {
 		l.watchingMaster = l.hub.tasks.Go(l.watchMaster)
 	}
 	return l.node

@@ -57,7 +57,8 @@ func (h *Hub) nextToRoute(now time.Time) (due []*topic, sleep time.Duration, sta
 			due = append(due, t)
 		}
 	}
-	stale, h.stale = h.stale, false
+	stale = h.stale
+	h.stale = false
 	return due, sleep, stale
 }
 
@@ -74,16 +75,19 @@ func (h *Hub) assignLinks(ctx context.Context, topics []*topic) (left []*topic, 
 	}
 	h.mu.Unlock()
 	for i, t := range topics {
-		addr, node := "", h.rdb // the only shard, if it isn't a cluster
+		addr := ""
+		node := h.rdb // the only shard, if it isn't a cluster
 		if sharded && h.cluster != nil {
 			master, lookupErr := h.cluster.MasterForKey(ctx, t.channel)
 			if errors.Is(lookupErr, redis.ErrClusterTopologyUnhealthy) { // it concerns only this channel's node
-				left, err = append(left, t), lookupErr
+				left = append(left, t)
+				err = lookupErr
 				continue
 			} else if lookupErr != nil {
 				return append(left, topics[i:]...), lookupErr
 			}
-			addr, node = master.Options().Addr, master
+			addr = master.Options().Addr
+			node = master
 		}
 		h.mu.Lock()
 		l := h.plain

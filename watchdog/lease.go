@@ -68,7 +68,8 @@ func (l *Lease) Extend(sentAt time.Time, d time.Duration) bool {
 		return false
 	}
 	if t := sentAt.Add(d - lease.Margin(d)); t.After(l.deadline) {
-		l.deadline, l.duration = t, d
+		l.deadline = t
+		l.duration = d
 	}
 	return true
 }
@@ -79,7 +80,8 @@ func (l *Lease) Shorten(sentAt time.Time, d time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if t := sentAt.Add(d - lease.Margin(d)); t.Before(l.deadline) {
-		l.deadline, l.duration = t, d
+		l.deadline = t
+		l.duration = d
 	}
 }
 

@@ -118,7 +118,8 @@ func (w *Watchdog) applyResults(b *batch, results []Result) {
 		case Gone:
 			w.dropLocked(l)
 		default:
-			l.lastErr, failed = r.Err, r.Err
+			l.lastErr = r.Err
+			failed = r.Err
 			if l.inFlight == 0 {
 				w.scheduleLocked(l, now.Add(w.tick))
 			}

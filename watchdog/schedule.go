@@ -40,7 +40,8 @@ func (w *Watchdog) scan(now time.Time) (batches []*batch) {
 	defer w.mu.Unlock()
 	// The wall clock runs ahead of the monotonic one when a machine is suspended.
 	jumped := !w.lastScan.IsZero() && now.Round(0).Sub(w.lastScan)-now.Sub(w.lastScan) >= wallJump
-	w.lastScan, w.asleepUntil = now, time.Time{}
+	w.lastScan = now
+	w.asleepUntil = time.Time{}
 	at := now.Sub(w.began)
 	for _, k := range w.leases {
 		if jumped {
@@ -78,7 +79,8 @@ func (w *Watchdog) scan(now time.Time) (batches []*batch) {
 	} else {
 		w.timer.Reset(sleep)
 	}
-	w.used, w.asleepUntil = false, now.Add(sleep)
+	w.used = false
+	w.asleepUntil = now.Add(sleep)
 	return batches
 }
 
@@ -118,7 +120,8 @@ func (w *Watchdog) fillBatchesLocked(now time.Duration) {
 				continue
 			}
 			if s := w.queues[w.queueKeyOf(k.lease)]; s != nil && w.spareCapacity(s) > 0 {
-				s.waiting, w.leases[i].due = append(s.waiting, k.lease), never
+				s.waiting = append(s.waiting, k.lease)
+				w.leases[i].due = never
 			}
 		}
 	}
@@ -165,7 +168,8 @@ func (l *Lease) stopExpiryTimer() {
 // expire ends a lease whose timer has fired, unless it was stopped or extended in the meantime.
 func (w *Watchdog) expire(l *Lease) {
 	w.mu.Lock()
-	watched, ended := l.index > 0, l.Passed(time.Now())
+	watched := l.index > 0
+	ended := l.Passed(time.Now())
 	w.dropLocked(l)
 	if watched && !ended {
 		w.keepLocked(l)

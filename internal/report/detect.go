@@ -45,7 +45,9 @@ func (c Cycle) victim() string {
 func (s *suspect) isConfirmedBy(c Cycle, own *Report) bool {
 	for i, step := range c {
 		// The time alone isn't enough if the server's clock was set back.
-		if w := step.Waiter; w.Report != own && (c.takenAt(i) <= s.seenAt || w.Seq <= s.seqs[w.Client]) {
+		w := step.Waiter
+		isNewer := c.takenAt(i) > s.seenAt && w.Seq > s.seqs[w.Client]
+		if w.Report != own && !isNewer {
 			return false
 		}
 	}
@@ -67,15 +69,18 @@ func (r *Reporter) detect(s *Snapshot, view View, own *Report) {
 		found, isKnown := suspects[c.key()]
 		switch {
 		case c.victim() != "" && c.victim() != found.victim: // a new victim needs its own confirmation
-			found.victim, found.reported = c.victim(), false
+			found.victim = c.victim()
+			found.reported = false
 			fallthrough
 		case !isKnown, view.Now > 0 && view.Now < found.seenAt: // or the server's clock was set back
-			found.seenAt, found.seqs = view.Now, make(map[string]uint64)
+			found.seenAt = view.Now
+			found.seqs = make(map[string]uint64)
 			for _, step := range c {
 				found.seqs[step.Waiter.Client] = step.Waiter.Seq
 			}
 		case !found.reported && found.isConfirmedBy(c, own):
-			found.reported, found.victim = true, c.victim() // if there is none now, a later one still counts as new
+			found.reported = true
+			found.victim = c.victim() // if there is none now, a later one still counts as new
 			r.onDeadlock(s, c, own, view.Now)
 		}
 		found.lastSeen = s.Now

@@ -22,7 +22,8 @@ func (s *Snapshot) encodeWaits(breakable bool) (p part) {
 			p.Omitted += g.count
 			continue
 		}
-		w, added := s.waitRecord(g, breakable), []Hold{}
+		w := s.waitRecord(g, breakable)
+		added := []Hold{}
 		for _, h := range g.inside[:min(len(g.inside), maxInside)] {
 			w.Inside = append(w.Inside, h.ID)
 			if p.Hold(h.ID) == nil {
@@ -32,7 +33,8 @@ func (s *Snapshot) encodeWaits(breakable bool) (p part) {
 		if size += sizeOf(part{Waits: []Wait{w}, Holds: added}); size > maxPartSize {
 			p.Omitted += g.count
 		} else {
-			p.Waits, p.Holds = append(p.Waits, w), append(p.Holds, added...)
+			p.Waits = append(p.Waits, w)
+			p.Holds = append(p.Holds, added...)
 		}
 	}
 	return p
@@ -40,7 +42,8 @@ func (s *Snapshot) encodeWaits(breakable bool) (p part) {
 
 // encodeHolds returns as many of the holds as fit into one part, without those that waits has.
 func (s *Snapshot) encodeHolds(waits *part) (p part) {
-	size, included := 0, len(waits.Holds)
+	size := 0
+	included := len(waits.Holds)
 	for _, candidate := range s.holds {
 		if waits.Hold(candidate.ID) != nil {
 			continue
@@ -49,7 +52,8 @@ func (s *Snapshot) encodeHolds(waits *part) (p part) {
 		if size += sizeOf(part{Holds: []Hold{h}}); size > maxPartSize {
 			break
 		}
-		p.Holds, included = append(p.Holds, h), included+h.Count
+		p.Holds = append(p.Holds, h)
+		included += h.Count
 	}
 	p.Omitted = max(s.longHolds-included, 0)
 	return p
@@ -124,6 +128,7 @@ func merged(waits, holds part) (p part) {
 // merge adds the other part of the same report.
 func (p *part) merge(other part) {
 	p.TakenAt = other.TakenAt
-	p.Waits, p.Holds = append(p.Waits, other.Waits...), append(p.Holds, other.Holds...)
+	p.Waits = append(p.Waits, other.Waits...)
+	p.Holds = append(p.Holds, other.Holds...)
 	p.Omitted += other.Omitted
 }

@@ -52,7 +52,8 @@ func (v View) Blockers(w Waiter) (holders []Holder) {
 // canDeadlock reports whether w is a slow wait for a lock, and another wait can depend on it.
 func (w *Wait) canDeadlock() bool {
 	isForLock := w.isLock() || w.IsEnsure
-	return isForLock && w.Role != hold.QuorumMember && w.Age >= Slow.Milliseconds() && (len(w.Inside) > 0 || w.Kind == kindWrite)
+	blocksOthers := len(w.Inside) > 0 || w.Kind == kindWrite
+	return isForLock && w.Role != hold.QuorumMember && w.Age >= Slow.Milliseconds() && blocksOthers
 }
 
 // edge leads to the node with the index to.
@@ -120,7 +121,8 @@ func (c Cycle) spareCreation() Cycle {
 // findCycles adds the nodes to a graph one by one. A node that would close a cycle is left out, and the shortest such
 // cycle is returned, beginning with that node.
 func findCycles(nodes int, edgesOf func(int) []edge) (cycles []Cycle) {
-	edges, isTarget := make([][]edge, nodes), make([]bool, nodes)
+	edges := make([][]edge, nodes)
+	isTarget := make([]bool, nodes)
 	for i := range edges {
 		edges[i] = edgesOf(i)
 		for _, e := range edges[i] {
@@ -154,7 +156,8 @@ func shortestCycle(edges [][]edge, added []bool, start int) Cycle {
 				return c
 			}
 			if _, reached := back[e.to]; added[e.to] && !reached {
-				back[e.to], queue = edge{queue[0], e.steps}, append(queue, e.to)
+				back[e.to] = edge{queue[0], e.steps}
+				queue = append(queue, e.to)
 			}
 		}
 	}
@@ -168,7 +171,8 @@ func (v View) Deadlocks() []Cycle {
 
 // isSimultaneous reports whether the last part of c began before the first of its snapshots was taken.
 func (c Cycle) isSimultaneous() bool {
-	began, taken := int64(0), c.takenAt(0)
+	began := int64(0)
+	taken := c.takenAt(0)
 	for i, s := range c {
 		taken = min(taken, c.takenAt(i))
 		if !c.isQueuedWriter(i) { // it may have replaced another

@@ -37,15 +37,18 @@ func (v View) PossibleDeadlocks(certain []Cycle, stalledAfter time.Duration) (po
 func (v View) suspectEdges(explained map[Text]bool, stalledAfter time.Duration) [][]edge {
 	var holds []Holder
 	var waits []Waiter
-	holdsOf, waitsOf := make(map[Text][]int), make(map[*Report][]int)
+	holdsOf := make(map[Text][]int)
+	waitsOf := make(map[*Report][]int)
 	for _, r := range v.Reports {
 		for i := range r.Holds {
 			h := &r.Holds[i]
-			holdsOf[h.Key], holds = append(holdsOf[h.Key], len(holds)), append(holds, Holder{r, h})
+			holdsOf[h.Key] = append(holdsOf[h.Key], len(holds))
+			holds = append(holds, Holder{r, h})
 		}
 		for i := range r.Waits {
 			if w := &r.Waits[i]; r.isCurrent(v.Now) && w.Role != hold.Standing && w.Age >= Slow.Milliseconds() && !explained[w.Key] {
-				waitsOf[r], waits = append(waitsOf[r], len(waits)), append(waits, Waiter{r, w})
+				waitsOf[r] = append(waitsOf[r], len(waits))
+				waits = append(waits, Waiter{r, w})
 			}
 		}
 	}
@@ -59,7 +62,10 @@ func (v View) suspectEdges(explained map[Text]bool, stalledAfter time.Duration) 
 	for i, h := range holds {
 		isOld := h.AgeAt(v.Now) > stalledAfter
 		for _, j := range waitsOf[h.Report] {
-			if w := waits[j]; h.Role != hold.Standing && (slices.Contains(w.Inside, h.ID) || isOld && w.mayBeHolderOf(h.Hold)) {
+			w := waits[j]
+			mayBeHolder := isOld && w.mayBeHolderOf(h.Hold)
+			mayBeInside := slices.Contains(w.Inside, h.ID) || mayBeHolder
+			if h.Role != hold.Standing && mayBeInside {
 				edges[i] = append(edges[i], edge{to: len(holds) + j})
 			}
 		}
@@ -68,7 +74,8 @@ func (v View) suspectEdges(explained map[Text]bool, stalledAfter time.Duration) 
 		for _, i := range holdsOf[w.Key] {
 			// Other clients may share the name with holds that are too short to be reported. That ends short waits.
 			h := holds[i]
-			isSettled := h.isLock() && h.Kind != kindRead || w.Age > stalledAfter.Milliseconds()
+			isExclusive := h.isLock() && h.Kind != kindRead
+			isSettled := isExclusive || w.Age > stalledAfter.Milliseconds()
 			if h.Report != w.Report && isSettled && len(edges[i]) > 0 && w.IsBlockedBy(h.Hold, false) {
 				edges[len(holds)+j] = append(edges[len(holds)+j], edge{i, []Step{{w, h}}})
 			}
@@ -84,12 +91,14 @@ func (h Holder) mayBeChangingHands(now int64, d time.Duration) bool {
 	if h.Youngest != nil {
 		age = *h.Youngest
 	}
-	return !h.isLock() && (h.Omitted > 0 || age+max(now-h.WrittenAt, 0) <= d.Milliseconds())
+	mayBeRecent := h.Omitted > 0 || age+max(now-h.WrittenAt, 0) <= d.Milliseconds()
+	return !h.isLock() && mayBeRecent
 }
 
 // mayBeHolderOf reports whether one of the calls of w may have been made by the holder of h, which is from the same
 // report. A call at the holder's own line is another goroutine on its way to the same work. So is one that began earlier,
 // or that runs in a creation of Ensure.
 func (w *Wait) mayBeHolderOf(h *Hold) bool {
-	return !w.Detached && w.Where != h.Where && (w.Age <= h.Age || w.Count > 1)
+	mayBeYounger := w.Age <= h.Age || w.Count > 1
+	return !w.Detached && w.Where != h.Where && mayBeYounger
 }

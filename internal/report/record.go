@@ -97,7 +97,8 @@ func (i *Item) isLock() bool {
 // IsBlockedBy reports whether h, a hold of the same key, keeps w waiting. sameClient is whether one client has both.
 func (w *Wait) IsBlockedBy(h *Hold, sameClient bool) bool {
 	isOwn := sameClient && h.ID <= w.Reenters && h.isLock()
-	return !isOwn && (w.Kind != kindRead || h.Kind != kindRead)
+	bothRead := w.Kind == kindRead && h.Kind == kindRead
+	return !isOwn && !bothRead
 }
 
 // Hold returns the hold with the given ID, or nil.

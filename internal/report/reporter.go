@@ -120,13 +120,15 @@ func (r *Reporter) tick() {
 	s, active := r.takeSnapshot()
 	waits := s.encodeWaits(r.cfg.Break)
 	holds := s.encodeHolds(&waits)
-	waits.TakenAt, holds.TakenAt = takenAt, takenAt
+	waits.TakenAt = takenAt
+	holds.TakenAt = takenAt
 	own := &Report{Client: r.cfg.Client, Seq: r.lastSeq.Add(1), part: merged(waits, holds)}
 	toLog := r.dueWaits(s)
 
 	priority := s.priority(waits.Waits)
 	if len(waits.Waits) > 0 && !r.room.admitsWaits(s.Now, priority) {
-		waits, holds = part{}, s.encodeHolds(&part{}) // with those that enclose the waits
+		waits = part{}
+		holds = s.encodeHolds(&part{}) // with those that enclose the waits
 		holds.TakenAt = takenAt
 	}
 	if !r.room.admitsHolds(s.Now) {
@@ -158,7 +160,8 @@ func (r *Reporter) tick() {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.closed || !active && !r.awake.Load() {
+	isIdle := !active && !r.awake.Load()
+	if r.closed || isIdle {
 		r.timer = nil
 	} else {
 		r.timer.Reset(Interval - time.Since(s.Now))
@@ -214,10 +217,14 @@ func (r *Reporter) isDue(s *Snapshot, own *part, toLog []slowWait) bool {
 	switch {
 	case s.Now.Before(r.writes.until):
 		return false
-	case own.Omitted > 0, len(own.Waits) > 0 && (len(toLog) > 0 || s.blocksWhileWaiting(own)):
+	case own.Omitted > 0:
+		return true
+	case len(own.Waits) == 0:
+	case len(toLog) > 0, s.blocksWhileWaiting(own):
 		return true
 	}
-	return !slices.Equal(summarize(own), r.last) || len(r.last) > 0 && s.Now.Sub(r.sentAt) >= refreshInterval
+	needsRefresh := len(r.last) > 0 && s.Now.Sub(r.sentAt) >= refreshInterval
+	return needsRefresh || !slices.Equal(summarize(own), r.last)
 }
 
 // blocksWhileWaiting reports whether the client waits, and others may wait for it: it has a hold, or it is the first of
@@ -225,7 +232,11 @@ func (r *Reporter) isDue(s *Snapshot, own *part, toLog []slowWait) bool {
 func (s *Snapshot) blocksWhileWaiting(own *part) bool {
 	holds := slices.ContainsFunc(own.Holds, func(h Hold) bool { return h.Role != hold.Standing })
 	return slices.ContainsFunc(s.waits, func(g *waitGroup) bool {
-		return len(g.inside) > 0 || g.Role != hold.Standing && (holds || g.Kind == kindWrite && !g.Behind)
+		if g.Role == hold.Standing {
+			return len(g.inside) > 0
+		}
+		isFirstWriter := g.Kind == kindWrite && !g.Behind
+		return len(g.inside) > 0 || holds || isFirstWriter
 	})
 }
 
@@ -260,7 +271,9 @@ func (r *Reporter) onExchanged(stored part, req request, view View, err error) {
 		}
 		return
 	}
-	r.last, r.sentAt, r.writes = summarize(&stored), now, backoff{}
+	r.last = summarize(&stored)
+	r.sentAt = now
+	r.writes = backoff{}
 	if r.room.record(now, req, view) {
 		r.warnUnpublished(req.key, errFull)
 	}

@@ -138,12 +138,14 @@ func (s *Snapshot) AddWait(w LocalWait) {
 	if s.IsSlow(w.Since) { // a younger wait is only counted
 		key.scope = w.Scope.ID()
 	} else {
-		w.Scope, w.Fail = &owner.Scope{}, nil
+		w.Scope = &owner.Scope{}
+		w.Fail = nil
 	}
 	g := s.groups[key]
 	if g == nil {
 		g = &waitGroup{LocalWait: w}
-		s.groups[key], s.waits = g, append(s.waits, g)
+		s.groups[key] = g
+		s.waits = append(s.waits, g)
 	} else if w.Since.Before(g.Since) {
 		w.count = g.count
 		g.LocalWait = w
@@ -161,7 +163,8 @@ func (s *Snapshot) findEnclosing() {
 		var owners []string
 		for queue, n := []*owner.Scope{g.Scope}, 0; len(queue) > 0 && n < maxEnclosing; queue = queue[1:] {
 			if o := queue[0].Owner; o != nil && !o.IsInternal() && !slices.Contains(owners, o.ID()) {
-				owners, s.byOwner[o.ID()] = append(owners, o.ID()), append(s.byOwner[o.ID()], g)
+				owners = append(owners, o.ID())
+				s.byOwner[o.ID()] = append(s.byOwner[o.ID()], g)
 			}
 			for _, h := range queue[0].Holds {
 				n++
@@ -182,8 +185,10 @@ func (s *Snapshot) findEnclosing() {
 
 func (s *Snapshot) enclose(g *waitGroup, h LocalHold) {
 	if len(g.inside) < maxEnclosing && !slices.ContainsFunc(g.inside, func(other LocalHold) bool { return other.ID == h.ID }) {
-		h.count, h.youngest = 1, h.Since
-		g.inside, s.inside[h.ID] = append(g.inside, h), true
+		h.count = 1
+		h.youngest = h.Since
+		g.inside = append(g.inside, h)
+		s.inside[h.ID] = true
 	}
 }
 
@@ -199,7 +204,8 @@ func (s *Snapshot) AddHold(h LocalHold) {
 		return
 	}
 	s.longHolds++
-	if len(s.run) > 0 && (s.run[0].Key != h.Key || s.run[0].HolderID != h.HolderID) {
+	continuesRun := len(s.run) > 0 && s.run[0].Key == h.Key && s.run[0].HolderID == h.HolderID
+	if len(s.run) > 0 && !continuesRun {
 		s.endRun()
 	}
 	isSame := func(other rankedHold) bool {
@@ -210,13 +216,15 @@ func (s *Snapshot) AddHold(h LocalHold) {
 		s.run[i].youngest = later(s.run[i].youngest, h.Since)
 		return
 	}
-	h.count, h.youngest = 1, h.Since
+	h.count = 1
+	h.youngest = h.Since
 	s.run = append(s.run, rankedHold{h, s.wanted[Shorten(h.Key)]})
 }
 
 // endRun moves the holds of one name to the candidates, whose number stays bounded.
 func (s *Snapshot) endRun() {
-	s.holds, s.run = append(s.holds, s.run...), s.run[:0]
+	s.holds = append(s.holds, s.run...)
+	s.run = s.run[:0]
 	if len(s.holds) > 4*maxCandidates {
 		s.rankHolds()
 	}

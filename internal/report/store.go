@@ -90,7 +90,9 @@ func Parse(reply script.Reply) (v View) {
 	}
 	v.Now, _ = values[0].(int64)
 	flags, _ := values[1].(int64)
-	v.readDenied, v.waitsLeftOut, v.holdsLeftOut = flags&flagMayRead == 0, flags&flagWaitsLeftOut != 0, flags&flagHoldsLeftOut != 0
+	v.readDenied = flags&flagMayRead == 0
+	v.waitsLeftOut = flags&flagWaitsLeftOut != 0
+	v.holdsLeftOut = flags&flagHoldsLeftOut != 0
 	byClient := make(map[string]*Report)
 	for rest := values[2:]; len(rest) >= 2; rest = rest[2:] {
 		field, _ := rest[0].(string)
@@ -106,7 +108,8 @@ func Parse(reply script.Reply) (v View) {
 		case byClient[r.Client] != nil:
 			byClient[r.Client].merge(r.part)
 		default:
-			byClient[r.Client], v.Reports = &r, append(v.Reports, &r)
+			byClient[r.Client] = &r
+			v.Reports = append(v.Reports, &r)
 		}
 	}
 	for _, r := range v.Reports {

@@ -43,10 +43,12 @@ func (all writers) between(reader Waiter, h Holder, now int64) (Waiter, bool) {
 // if no other waits or is about to, so it is the last resort.
 func (all writers) chooseVictim(c Cycle) Cycle {
 	// An earlier release leaves the cycle to any writer that began after its own wait.
-	first, isEarlierRelease := c[0].Waiter, c[len(c)-1].Blocker.Youngest == nil
+	first := c[0].Waiter
+	isEarlierRelease := c[len(c)-1].Blocker.Youngest == nil
 	for i, s := range c {
 		w := s.Waiter
-		isNeeded := !first.Breakable || isEarlierRelease && w.Began > first.Began
+		isLeftToWriter := isEarlierRelease && w.Began > first.Began
+		isNeeded := !first.Breakable || isLeftToWriter
 		if isNeeded && c.isQueuedWriter(i) && w.Breakable && len(all[w.Key]) == 1 {
 			return slices.Concat(c[i:], c[:i])
 		}
