@@ -10,9 +10,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/repeat"
 	"github.com/holdfast-go/holdfast/internal/report"
 	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/internal/slip"
 )
 
 // maxBlockers bounds SlowWait.BlockedBy: a semaphore can have thousands of holders.
@@ -120,7 +120,7 @@ func Announce(s *core.Services, c report.Cycle, now int64) error {
 		victim = d.Steps[0].Label()
 	}
 	const hint = "if one of these calls runs in a goroutine that its holder doesn't wait for, give it its own owner with WithOwner"
-	s.Log.ErrorContext(slip.AtLine(w.Where), "holdfast: deadlock", "name", w.Name, "cycle", d.String(), "victim", victim, "hint", hint)
+	s.Log.ErrorContext(repeat.AtLine(w.Where), "holdfast: deadlock", "name", w.Name, "cycle", d.String(), "victim", victim, "hint", hint)
 	s.EmitLater(DeadlockFound{
 		Subject:  hold.Subject{Name: w.Name, Kind: w.Kind, Permits: 1, Context: context.Background()},
 		Deadlock: d,

@@ -9,9 +9,9 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/repeat"
 	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/internal/slip"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/transport"
 )
@@ -163,7 +163,7 @@ func (l *link) read(ps *redis.PubSub) error {
 			return err
 		}
 		if rejected := l.receive(msg, err); rejected != "" {
-			ctx := slip.Once("")
+			ctx := repeat.Once("")
 			if script.Temporary(transport.WrapError(err)) { // no fault of the set-up
 				ctx = context.Background()
 			}

@@ -4,18 +4,18 @@ import (
 	"context"
 	"log/slog"
 
-	"github.com/holdfast-go/holdfast/internal/slip"
+	"github.com/holdfast-go/holdfast/internal/repeat"
 )
 
 // defaultHandler is the handler of a client without a logger. It sends slog.Default the errors, and the warnings that have a
-// slip.Mark, without their repetitions. docs/logs.md has the rules.
+// repeat.Mark, without their repetitions. docs/logs.md has the rules.
 type defaultHandler struct {
-	repeats *slip.Repeats
+	repeats *repeat.Limit
 	queue   *logQueue
 	derive  func(slog.Handler) slog.Handler // adds the attributes and groups of this handler
 }
 
-func newDefaultHandler(repeats *slip.Repeats, queue *logQueue) defaultHandler {
+func newDefaultHandler(repeats *repeat.Limit, queue *logQueue) defaultHandler {
 	return defaultHandler{repeats: repeats, queue: queue, derive: func(h slog.Handler) slog.Handler { return h }}
 }
 
@@ -27,16 +27,16 @@ func (s *Services) HasLogger() bool {
 
 // Enabled implements slog.Handler.
 func (defaultHandler) Enabled(ctx context.Context, level slog.Level) bool {
-	_, isMarked := slip.MarkOf(ctx)
+	_, isMarked := repeat.MarkOf(ctx)
 	return isMarked || level >= slog.LevelError
 }
 
 // Handle implements slog.Handler. It looks up the default each time, because a program may set it after it has created
 // its client.
 func (h defaultHandler) Handle(ctx context.Context, r slog.Record) error {
-	mark, isMarked := slip.MarkOf(ctx)
+	mark, isMarked := repeat.MarkOf(ctx)
 	if !isMarked {
-		mark.Interval = slip.RepeatInterval
+		mark.Interval = repeat.UsualInterval
 	}
 	if mark.Interval > 0 {
 		if _, isDue := h.repeats.Admit(r.Message, mark.Topic, mark.Interval); !isDue {

@@ -5,13 +5,13 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/hold"
-	"github.com/holdfast-go/holdfast/internal/slip"
+	"github.com/holdfast-go/holdfast/internal/repeat"
 )
 
 // LogAboutHold logs the loss or leak of a hold or permit that was acquired at site. A logger gets every such record. message
 // must be constant.
 func (s *Services) LogAboutHold(level slog.Level, site hold.CallSite, message string, attrs ...any) {
-	s.Log.Log(slip.AtLine(site.String()), level, message, append(attrs, "taken", site)...)
+	s.Log.Log(repeat.AtLine(site.String()), level, message, append(attrs, "taken", site)...)
 }
 
 // The kinds under which Repeats counts expiries, whatever their messages.
@@ -24,11 +24,11 @@ const (
 // only once for each line, and it hides no other loss.
 func (s *Services) LogExpiry(level slog.Level, site hold.CallSite, message string, attrs ...any) {
 	if !s.HasLogger() {
-		if _, isDue := s.Repeats.Admit(expiryKind, site.String(), slip.Forever); !isDue {
+		if _, isDue := s.Repeats.Admit(expiryKind, site.String(), repeat.Forever); !isDue {
 			return
 		}
 	}
-	s.Log.Log(slip.Admitted(), level, message, append(attrs, "taken", site)...)
+	s.Log.Log(repeat.Admitted(), level, message, append(attrs, "taken", site)...)
 }
 
 // MayQueryForExpiry reports whether an expiry is worth a command that decides whether to call LogExpiry. Without a logger,

@@ -15,10 +15,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/numbered"
+	"github.com/holdfast-go/holdfast/internal/repeat"
 	"github.com/holdfast-go/holdfast/internal/report"
 	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/internal/slip"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/wait"
 	"github.com/holdfast-go/holdfast/watchdog"
@@ -55,7 +55,7 @@ type Services struct {
 	MapName func(string) string
 	Log     *slog.Logger
 	Setup   Setup
-	Repeats slip.Repeats
+	Repeats repeat.Limit
 	// Observe receives events. It is nil if there is no observer. Call it through Emit.
 	Observe func(hold.Event)
 	// Instruments are called only if there is an observer too.
@@ -111,14 +111,14 @@ func (s *Services) ReportsKey() (key string, err error) {
 // WarnPublishDenied logs, once per client, that a script was not allowed to publish.
 func (s *Services) WarnPublishDenied(key string) {
 	const message = "holdfast: PUBLISH is denied, so waiters fall back to polling; grant this user the lock's channels"
-	if _, isDue := s.Repeats.Admit(message, "", slip.Forever); isDue {
-		s.Log.WarnContext(slip.Admitted(), message, "key", key)
+	if _, isDue := s.Repeats.Admit(message, "", repeat.Forever); isDue {
+		s.Log.WarnContext(repeat.Admitted(), message, "key", key)
 	}
 }
 
 // WarnQueueDenied logs that a script could not use the queue of clients.
 func (s *Services) WarnQueueDenied(key string) {
-	s.Log.WarnContext(slip.Once(""), "holdfast: the queue of waiting clients is denied, so they race for each release; grant this user the permissions in docs/acl.md",
+	s.Log.WarnContext(repeat.Once(""), "holdfast: the queue of waiting clients is denied, so they race for each release; grant this user the permissions in docs/acl.md",
 		"key", sched.QueueKey(key))
 }
 

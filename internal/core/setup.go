@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/repeat"
 	"github.com/holdfast-go/holdfast/internal/slip"
 )
 
@@ -44,7 +45,7 @@ func TextWarning(what, text, cause string) Warning {
 // Setup logs the warnings about a client's set-up, each once. The zero value logs nothing.
 type Setup struct {
 	log     *slog.Logger
-	repeats *slip.Repeats
+	repeats *repeat.Limit
 }
 
 // Warn logs w, unless a warning with the same topic was logged before.
@@ -54,8 +55,8 @@ func (s *Setup) warnTo(log *slog.Logger, topic string, w Warning) {
 	if s.log == nil {
 		return
 	}
-	if _, isDue := s.repeats.Admit("set-up", topic, slip.Forever); isDue {
-		cmp.Or(log, s.log).Log(slip.Admitted(), w.Level, "holdfast: "+w.Message, "detail", w.Detail, "advice", w.Advice)
+	if _, isDue := s.repeats.Admit("set-up", topic, repeat.Forever); isDue {
+		cmp.Or(log, s.log).Log(repeat.Admitted(), w.Level, "holdfast: "+w.Message, "detail", w.Detail, "advice", w.Advice)
 	}
 }
 

@@ -3,14 +3,14 @@ package core
 import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
-	"github.com/holdfast-go/holdfast/internal/slip"
+	"github.com/holdfast-go/holdfast/internal/repeat"
 )
 
 // WarnAboutCode logs a warning about the user's call at site. Every call at that line may cause it, so its repetitions are
 // suppressed also with a logger. message must be constant.
 func (s *Services) WarnAboutCode(site hold.CallSite, message string, attrs ...any) {
-	if suppressed, isDue := s.Repeats.Admit(message, site.String(), slip.RepeatInterval); isDue {
-		s.Log.WarnContext(slip.Admitted(), message, append(attrs, "suppressed", suppressed)...)
+	if suppressed, isDue := s.Repeats.Admit(message, site.String(), repeat.UsualInterval); isDue {
+		s.Log.WarnContext(repeat.Admitted(), message, append(attrs, "suppressed", suppressed)...)
 	}
 }
 

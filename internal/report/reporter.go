@@ -11,8 +11,8 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/repeat"
 	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/internal/slip"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
@@ -27,7 +27,7 @@ type Config struct {
 	Sources func() []Source
 	// HasLogger means that Log is the user's. Otherwise Repeats limits the records of slow waits.
 	HasLogger bool
-	Repeats   *slip.Repeats
+	Repeats   *repeat.Limit
 	// Break makes this client's waits eligible as the victim of a deadlock.
 	Break bool
 	// OnDeadlock is called once for each confirmed cycle that has a wait of this client. If the first wait of the
@@ -278,7 +278,7 @@ func (r *Reporter) onExchanged(stored part, req request, view View, err error) {
 		r.warnUnpublished(req.key, errFull)
 	}
 	if view.readDenied && r.reads.refused(now, maxBackoff) {
-		r.cfg.Log.WarnContext(slip.Once(""), "holdfast: may not read the reports of other clients, so deadlocks between clients go unnoticed; grant HMGET",
+		r.cfg.Log.WarnContext(repeat.Once(""), "holdfast: may not read the reports of other clients, so deadlocks between clients go unnoticed; grant HMGET",
 			"key", req.key)
 	} else if !view.readDenied && req.fetch != fetchNone {
 		r.reads = backoff{}
@@ -294,7 +294,7 @@ func (r *Reporter) onExchanged(stored part, req request, view View, err error) {
 func (r *Reporter) warnUnpublished(key string, cause error) {
 	ctx := context.Background()
 	if errors.Is(cause, errs.ErrDenied) {
-		ctx = slip.Once("")
+		ctx = repeat.Once("")
 	}
 	r.cfg.Log.WarnContext(ctx, "holdfast: could not publish slow waits and long holds; locks are not affected", "key", key, "cause", cause)
 }

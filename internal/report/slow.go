@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/hold"
-	"github.com/holdfast-go/holdfast/internal/slip"
+	"github.com/holdfast-go/holdfast/internal/repeat"
 )
 
 // slowWait is a wait that may be logged.
@@ -73,7 +73,7 @@ func (r *Reporter) logWaits(s *Snapshot, view View, own *Report, waits []slowWai
 			attrs = append(attrs, slog.Any("cause", w.cause))
 		}
 		attrs = append(attrs, slog.String("hint", w.hint()))
-		r.cfg.Log.LogAttrs(slip.Admitted(), slog.LevelWarn, "holdfast: slow wait", attrs...)
+		r.cfg.Log.LogAttrs(repeat.Admitted(), slog.LevelWarn, "holdfast: slow wait", attrs...)
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/hold"
-	"github.com/holdfast-go/holdfast/internal/slip"
+	"github.com/holdfast-go/holdfast/internal/repeat"
 )
 
 // Stuck is how long a call is blocked before a client without a logger says so.
@@ -26,7 +26,7 @@ type slowLimit interface {
 
 // limitByLine is the slowLimit of a client without a logger.
 type limitByLine struct {
-	repeats      *slip.Repeats
+	repeats      *repeat.Limit
 	failingSince map[hold.CallSite]time.Time // of the lines whose waits had a cause at the last call of due
 }
 
@@ -67,7 +67,7 @@ func (l *limitByLine) withoutBriefFailures(waits []slowWait) []slowWait {
 }
 
 func (l *limitByLine) admit(w slowWait) bool {
-	_, isDue := l.repeats.Admit(w.recordKind(), w.Site.String(), slip.RepeatInterval)
+	_, isDue := l.repeats.Admit(w.recordKind(), w.Site.String(), repeat.UsualInterval)
 	return isDue
 }
 

@@ -1,6 +1,5 @@
 // Package slip recognizes values that are valid, but were probably not meant: a duration without its unit, and a string
-// with what a configuration file has left in it. Such a value stays accepted, and causes a warning. [Mark] marks the log
-// records about these and other mistakes, and [Repeats] suppresses their repetitions.
+// with what a configuration file has left in it. Such a value stays accepted, and causes a warning.
 package slip
 
 import (

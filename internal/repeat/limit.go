@@ -1,4 +1,6 @@
-package slip
+// Package repeat limits repeated log records. A [Mark] says that a client without a logger shows a record, and how often. A
+// [Limit] suppresses the repetitions.
+package repeat
 
 import (
 	"math"
@@ -7,15 +9,15 @@ import (
 )
 
 const (
-	// RepeatInterval is the usual least time between two records of one kind and line.
-	RepeatInterval = time.Hour
+	// UsualInterval is the usual least time between two records of one kind and line.
+	UsualInterval = time.Hour
 	// Forever is the interval of a record that is never repeated.
 	Forever time.Duration = math.MaxInt64
 )
 
-// Repeats suppresses the repetitions of a client's log records. Kinds are constants, and topics are those of a Mark, so its
+// Limit suppresses the repetitions of a client's log records. Kinds are constants, and topics are those of a Mark, so its
 // size depends on the program, and not on its names or calls. The zero value is ready, and safe for concurrent use.
-type Repeats struct {
+type Limit struct {
 	mu   sync.Mutex
 	last map[repeatKey]admission
 }
@@ -32,27 +34,27 @@ type admission struct {
 func (a admission) suppresses() bool { return time.Since(a.at) < a.interval }
 
 // IsDue reports whether Admit would admit a record now.
-func (r *Repeats) IsDue(kind, topic string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return !r.last[repeatKey{kind, topic}].suppresses()
+func (l *Limit) IsDue(kind, topic string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return !l.last[repeatKey{kind, topic}].suppresses()
 }
 
 // Admit reports whether a record is due, and how many were suppressed before it. If it is due, its repetitions are
 // suppressed for the interval.
-func (r *Repeats) Admit(kind, topic string, interval time.Duration) (suppressed int64, isDue bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (l *Limit) Admit(kind, topic string, interval time.Duration) (suppressed int64, isDue bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	key := repeatKey{kind, topic}
-	last := r.last[key]
+	last := l.last[key]
 	if last.suppresses() {
 		last.suppressed++
-		r.last[key] = last
+		l.last[key] = last
 		return 0, false
 	}
-	if r.last == nil {
-		r.last = make(map[repeatKey]admission)
+	if l.last == nil {
+		l.last = make(map[repeatKey]admission)
 	}
-	r.last[key] = admission{at: time.Now(), interval: interval}
+	l.last[key] = admission{at: time.Now(), interval: interval}
 	return last.suppressed, true
 }

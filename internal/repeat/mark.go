@@ -1,4 +1,4 @@
-package slip
+package repeat
 
 import (
 	"context"
@@ -21,10 +21,10 @@ func (m Mark) context() context.Context { return context.WithValue(context.Backg
 // Once returns the context for a record that is shown once for its topic.
 func Once(topic string) context.Context { return Mark{topic, Forever}.context() }
 
-// AtLine returns the context for a record that is shown once per RepeatInterval for a line of the user's code.
-func AtLine(line string) context.Context { return Mark{line, RepeatInterval}.context() }
+// AtLine returns the context for a record that is shown once per UsualInterval for a line of the user's code.
+func AtLine(line string) context.Context { return Mark{line, UsualInterval}.context() }
 
-// Admitted returns the context for a record that is always shown, because Repeats.Admit has admitted it.
+// Admitted returns the context for a record that is always shown, because Limit.Admit has admitted it.
 func Admitted() context.Context { return Mark{}.context() }
 
 // MarkOf returns the mark in a record's context.
