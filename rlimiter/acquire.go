@@ -157,7 +157,7 @@ func newMember(n int64) string {
 	b := make([]byte, 17, 21)
 	b[0] = 16
 	_, _ = rand.Read(b[1:])                                       // never fails: it aborts the program instead
-	return string(binary.LittleEndian.AppendUint32(b, uint32(n))) //nolint:gosec // checked: at most 32 bits
+	return string(binary.LittleEndian.AppendUint32(b, uint32(n))) // checked: at most 32 bits
 }
 
 // busyError is a NotAcquiredError with a text that suits a limiter.

@@ -20,8 +20,8 @@ import (
 // compositeCall is one call of Lock or TryLock.
 type compositeCall struct {
 	opts          hold.Options
-	ctx           context.Context //nolint:containedctx // lives as long as the call
-	memberOpts    []Option        // passed to each member
+	ctx           context.Context
+	memberOpts    []Option // passed to each member
 	waits         bool
 	deadline      time.Time     // when the wait ends; zero if only ctx limits it
 	memberTimeout time.Duration // like composite.memberTimeout, but for the lease of this call

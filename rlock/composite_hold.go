@@ -20,7 +20,7 @@ import (
 // compositeHold implements a Hold of a MultiLock or QuorumLock. It consists of the members' holds.
 type compositeHold struct {
 	composite     *composite
-	parentCtx     context.Context           //nolint:containedctx // the context with which it was acquired
+	parentCtx     context.Context           // the context with which it was acquired
 	newContext    func() context.Context    // creates the hold's context, which many holds never need
 	fixedLease    bool                      // its lease isn't renewed
 	memberTimeout time.Duration             // how long one member may take to reply; 0 means no limit
@@ -28,7 +28,7 @@ type compositeHold struct {
 	round         *round                    // the round that won it; nil for a multi lock
 
 	ctxOnce sync.Once
-	ctx     context.Context //nolint:containedctx // the hold's context
+	ctx     context.Context // the hold's context
 	place   holdPlace       // in composite.holds
 
 	isWatched        atomic.Bool // it has a fixed lease, and its context was requested

@@ -26,7 +26,7 @@ func NewFakeHold(ctx context.Context, name string, token int64) (h *Hold, lose f
 type fakeHold struct {
 	name   string
 	token  int64
-	ctx    context.Context //nolint:containedctx // the hold's context
+	ctx    context.Context // the hold's context
 	cancel context.CancelCauseFunc
 	cause  atomic.Pointer[error] // why it has ended; ctx may have another cause
 }

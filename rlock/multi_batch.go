@@ -91,7 +91,7 @@ func (r *multiRound) tryBatch(batch []int) (failed *member, err error) {
 // error. The holds after it are in r.holds, but no later hold is nested in them.
 func (r *multiRound) tryAtOnce(batch []int) (acquired int, firstErr error) {
 	ctx := nestedContext(r.call.ctx, r.last)
-	opts := append(r.call.memberOpts, hold.Continues) //nolint:gocritic // it has no spare capacity
+	opts := append(r.call.memberOpts, hold.Continues) // it has no spare capacity
 	calls := make([]lock.Call, len(batch))
 	for n, i := range batch {
 		defer calls[n].Close(ctx)

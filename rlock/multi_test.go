@@ -44,7 +44,7 @@ func (l *distantLock) TryLock(ctx context.Context, _ ...Option) (*Hold, error) {
 
 type distantHold struct {
 	hold.Impl
-	ctx  context.Context //nolint:containedctx // that of the hold
+	ctx  context.Context // that of the hold
 	lock *distantLock
 }
 

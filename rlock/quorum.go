@@ -189,7 +189,7 @@ func (l *QuorumLock) retryWindow(minHold time.Duration) time.Duration {
 type quorumCall struct {
 	compositeCall
 	lock      *QuorumLock
-	parentCtx context.Context //nolint:containedctx // the caller's; compositeCall.ctx also has an owner
+	parentCtx context.Context // the caller's; compositeCall.ctx also has an owner
 	lease     time.Duration   // of the hold
 	majority  *hold.Majority  // may be nil
 	caller    *queuedCaller   // nil if it isn't in a queue

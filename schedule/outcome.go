@@ -35,7 +35,7 @@ type otherCallError struct{ cause error }
 func (e otherCallError) Error() string { return "in another call: " + e.cause.Error() }
 
 func (e otherCallError) Is(target error) bool {
-	return target != holdfast.ErrReleaseFailed && errors.Is(e.cause, target) //nolint:err113 // target is a sentinel
+	return target != holdfast.ErrReleaseFailed && errors.Is(e.cause, target) // target is a sentinel
 }
 
 func (e otherCallError) As(target any) bool { return errors.As(e.cause, target) }

@@ -13,7 +13,7 @@ import (
 // group implements watchdog.Tasks.
 type group struct {
 	sync.WaitGroup
-	ctx context.Context //nolint:containedctx // the life of the goroutines
+	ctx context.Context // the life of the goroutines
 }
 
 func (g *group) Context() context.Context { return g.ctx }

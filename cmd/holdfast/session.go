@@ -9,7 +9,7 @@ import (
 
 // session is the client of one command, and a context that a signal cancels.
 type session struct {
-	ctx    context.Context //nolint:containedctx // lives as long as the command
+	ctx    context.Context
 	client *holdfast.Client
 }
 

@@ -32,7 +32,7 @@ type Subject struct {
 	Inner bool
 	// Context is the context of the call that caused the event, for tracing. It may already be canceled.
 	// It is context.Background if no call caused the event.
-	Context context.Context //nolint:containedctx // see above
+	Context context.Context
 }
 
 // About implements Event.

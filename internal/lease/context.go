@@ -15,18 +15,18 @@ import (
 // Context is the context of a hold or permit. It derives from the caller's context, and is also canceled when
 // the hold ends. Its methods take constant time, however many holds enclose it, except for a HolderOfKey.
 type Context struct {
-	context.Context                 //nolint:containedctx // it is a context
-	parent          context.Context //nolint:containedctx // from which it derives
-	values          context.Context //nolint:containedctx // the nearest ancestor that can have other values
-	enclosing       *Context        // the nearest one among its ancestors, or nil
-	kind, name      string          // for String
-	deadline        time.Time       // of parent
-	hasDeadline     bool
-	scope           *owner.Scope // of the calls that use it
-	scopeHolder     any          // the value for HolderKey
-	holder          Holder
-	check           func() error
-	firstExpiry     atomic.Pointer[expiry] // of its own and all enclosing leases; nil until Err needs it
+	context.Context
+	parent      context.Context // from which it derives
+	values      context.Context // the nearest ancestor that can have other values
+	enclosing   *Context        // the nearest one among its ancestors, or nil
+	kind, name  string          // for String
+	deadline    time.Time       // of parent
+	hasDeadline bool
+	scope       *owner.Scope // of the calls that use it
+	scopeHolder any          // the value for HolderKey
+	holder      Holder
+	check       func() error
+	firstExpiry atomic.Pointer[expiry] // of its own and all enclosing leases; nil until Err needs it
 	// Hooked reports that hooks may have added values to parent. Set it before the context is shared.
 	Hooked bool
 	// End cancels the context.
@@ -211,8 +211,8 @@ func WithHookValues(ctx, held context.Context) context.Context {
 }
 
 type hookValues struct {
-	context.Context                 //nolint:containedctx // it is a context
-	values          context.Context //nolint:containedctx // has those of the hooks too
+	context.Context
+	values context.Context // has those of the hooks too
 }
 
 // Value implements context.Context.

@@ -81,7 +81,7 @@ func TestDeepContextNoticesAnExpiryAtOnce(t *testing.T) {
 }
 
 // stackDepth is a context that reports how many calls lead to it.
-type stackDepth struct{ context.Context } //nolint:containedctx // it is a context
+type stackDepth struct{ context.Context }
 
 func callers() int { return runtime.Callers(0, make([]uintptr, 1000)) }
 

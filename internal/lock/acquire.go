@@ -29,7 +29,7 @@ func (e *entry) onAcquireReplyLocked(now time.Time, c *command, reply script.Rep
 		c.line.contender.OnReply(res.clients)
 	}
 	if res.code == codeOK || res.code == codeNotHeld {
-		e.completeReleasesLocked(now, c.ops, res.code == codeOK) // see handoffCommandLocked
+		e.completeReleasesLocked(now, c.ops, res.code == codeOK) // see handOffByAcquireLocked
 	}
 	switch {
 	case res.code == codeOK:
@@ -87,7 +87,7 @@ func (e *entry) onGrantedLocked(now time.Time, c *command, sentAt time.Time, res
 		}
 	}
 	e.claim.setSynced(c.args.counts())
-	e.active.contention.onGranted()
+	e.active.contention.forgetRefusals()
 	if c.line.id != lineFair {
 		c.line.attemptNow()
 	}

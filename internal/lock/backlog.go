@@ -34,10 +34,11 @@ func (e *entry) canHandOffByUpdateLocked(now time.Time, w *waiter) bool {
 	return now.Sub(w.req.start) > e.claim.slice
 }
 
-// newHandoffLocked makes a command that confirms the pending releases and stores the next hold, or returns nil. It isn't
+// handOffByUpdateLocked makes a command that confirms the pending releases and stores the next hold, or returns nil. It isn't
 // an attempt, so the line keeps its ticket and its schedule.
-func (e *entry) newHandoffLocked(now time.Time) *command {
-	// A waiter with a spare round trip goes first: if nobody takes its own handoff, its release takes two.
+func (e *entry) handOffByUpdateLocked(now time.Time) *command {
+	// The successor's Unlock may send a handoff too. If no waiter takes that handoff, a release must follow, so the Unlock takes
+	// two round trips instead of one. A waiter that has the time for this spare round trip therefore goes first.
 	w := e.successorLocked(now, func() time.Duration { return e.needBeforeAcquireLocked() + e.svc.Runner.RoundTrip() })
 	if w == nil || !e.canHandOffByUpdateLocked(now, w) {
 		return nil
@@ -47,7 +48,7 @@ func (e *entry) newHandoffLocked(now time.Time) *command {
 	args.add(Write, 1, req.lease)
 	args.Seq = e.table.seq.Add(1)
 	e.claim.handoffSent(req.lease)
-	e.active.contention.onGranted() // an attempt for a ticket was refused by the hold that has just ended
+	e.active.contention.forgetRefusals() // an attempt for a ticket was refused by the hold that has just ended
 	return &command{kind: cmdHandoff, build: req.kind.Update, args: args, ops: e.pending, waiter: w, line: w.line}
 }
 

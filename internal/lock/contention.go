@@ -27,7 +27,8 @@ type busyReply struct {
 	at       time.Time
 }
 
-func (c *contention) onGranted() {
+// forgetRefusals is called when this client gets or passes the lock, so that earlier busy replies explain no later wait.
+func (c *contention) forgetRefusals() {
 	c.busyCount = 0
 	c.writerAhead = false
 }

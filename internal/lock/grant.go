@@ -192,7 +192,7 @@ func (e *entry) endGrantLocked(g *grant, cause error) (previous grantState) {
 func (e *entry) releaseGrantLocked(now time.Time, g *grant) {
 	e.endGrantLocked(g, errs.ErrReleased)
 	e.observeHoldLocked(now, g)
-	e.tryHandoffLocked(now, g)
+	e.handOffInMemoryLocked(now, g)
 	e.stopLeaseIfUnusedLocked(g.lease)
 	e.recordEndLocked(g, errs.GivenBack)
 	e.cancelContextLocked(g, errs.ErrReleased)

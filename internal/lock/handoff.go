@@ -47,7 +47,8 @@ func (e *entry) observeHoldLocked(now time.Time, g *grant) {
 	}
 }
 
-// successorLocked returns the waiter that is next after the last grant, or nil if the claim must be released.
+// successorLocked returns the waiter that is next after the last grant, or nil if the claim must be released. It reorders
+// the line: waiters that have less time left than need are passed over.
 func (e *entry) successorLocked(now time.Time, need func() time.Duration) *waiter {
 	switch {
 	case e.waiterCountLocked() == 0 || e.isHeldLocked() || e.transfer != nil || e.isClosing():
@@ -68,9 +69,9 @@ func (e *entry) successorLocked(now time.Time, need func() time.Duration) *waite
 	return w
 }
 
-// tryHandoffLocked passes the lock from released, the last grant, to the next waiter without a command. The next
+// handOffInMemoryLocked passes the lock from released, the last grant, to the next waiter without a command. The next
 // update confirms that this client held it throughout.
-func (e *entry) tryHandoffLocked(now time.Time, released *grant) {
+func (e *entry) handOffInMemoryLocked(now time.Time, released *grant) {
 	w := e.successorLocked(now, e.needLocked)
 	if w == nil || w.req.handoffMethod() != handoffInMemory || released.lease != e.claim.renewedLease || !e.leaseIsFreshLocked(now) {
 		return
@@ -87,14 +88,19 @@ func (e *entry) handoffCommandLocked(now time.Time) *command {
 	case w == nil || e.claim.synced == unknownCounts || len(e.orphans) > 0:
 		return nil
 	case w.req.handoffMethod() == handoffByAcquire:
-		e.claim.handedOff(w.req.kind)
-		c := e.acquireCommandLocked(now, w)
-		c.ops = e.pending
-		return c
+		return e.handOffByAcquireLocked(now, w)
 	case e.canHandOffByUpdateLocked(now, w) && !now.After(e.claim.backlogEnd):
-		return e.newHandoffLocked(now)
+		return e.handOffByUpdateLocked(now)
 	}
 	return nil
+}
+
+// handOffByAcquireLocked makes an acquire for w that also confirms the pending operations.
+func (e *entry) handOffByAcquireLocked(now time.Time, w *waiter) *command {
+	e.claim.handedOff(w.req.kind)
+	c := e.acquireCommandLocked(now, w)
+	c.ops = e.pending
+	return c
 }
 
 // leaseIsFreshLocked reports whether a new grant may rely on the renewed lease without a command: at least half of

@@ -22,7 +22,7 @@ import (
 // the caller has leaked it: once its leakCheck has started, the entry leads neither to it nor to its context.
 type Hold struct {
 	grant  *grant
-	parent context.Context //nolint:containedctx // the hold's context derives from it
+	parent context.Context // the hold's context derives from it
 	once   sync.Once       // creates ctx, which many holds never need
 	ctx    *lease.Context
 

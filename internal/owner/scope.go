@@ -57,8 +57,8 @@ var ErrNone = fmt.Errorf("%w: keep the hold that Lock returns, and use its Unloc
 
 // scopeContext replaces the scope of a context.
 type scopeContext struct {
-	context.Context //nolint:containedctx // it is a context
-	scope           Scope
+	context.Context
+	scope Scope
 }
 
 // Value implements context.Context.

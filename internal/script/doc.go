@@ -18,6 +18,7 @@
 // # Files
 //
 //	script.go, call.go, query.go  scripts, calls, replies and queries
+//	sharding.go                   whether scripts use sharded pub/sub
 //	transport.go                  what a Runner needs from below
 //	runner.go, retry.go           a call with its retries and backoff
 //	errors.go                     the classes of errors, and those of canceled calls

@@ -16,7 +16,7 @@ import (
 type Group struct {
 	mu     sync.Mutex // keeps a goroutine from starting between Stop and Wait
 	wg     sync.WaitGroup
-	ctx    context.Context //nolint:containedctx // it defines the lifetime of the group
+	ctx    context.Context // it defines the lifetime of the group
 	cancel context.CancelCauseFunc
 }
 

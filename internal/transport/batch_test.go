@@ -48,7 +48,7 @@ func (s *slowServer) serve(cmds ...redis.Cmder) {
 	s.mu.Unlock()
 	<-s.release
 	for _, cmd := range cmds {
-		cmd.(*command).SetVal(fmt.Sprint(cmd.Args()[len(cmd.Args())-1])) //nolint:forcetypeassert // all are ours
+		cmd.(*command).SetVal(fmt.Sprint(cmd.Args()[len(cmd.Args())-1])) // all are ours
 	}
 }
 

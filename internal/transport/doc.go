@@ -59,6 +59,7 @@
 // # Other files
 //
 //	transport.go, server.go        the state of a client and of one server
+//	batch.go, outcome.go           a batch, and the result of one of its commands
 //	command.go                     the proof that a command hasn't run
 //	query.go, node.go              plain commands as values; scans
 //	timeout.go, inline.go          the timeouts of an attempt; commands on the caller's goroutine
@@ -66,6 +67,7 @@
 //	pool.go, conns.go              the pools of go-redis; when a connection is opened
 //	handshakes.go, discard.go      opening connections with TLS; closing idle ones
 //	health.go                      what recent commands say about a server
+//	time_reply.go                  telling a slow server from one that hangs, for Diagnose
 //	classify.go, refusal.go        what an error says; redact.go removes secrets from it
 //	misconfigured.go, role.go      wrong addresses, and replicas in place of a primary
 //	cluster.go, redirect.go, slotmap.go, sentinel.go, sentinel_timeout.go, unwrap.go   topologies

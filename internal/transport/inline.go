@@ -38,7 +38,7 @@ type inlineState struct {
 	lastWasFast atomic.Bool // the last command got its reply within fastReply
 
 	mu     sync.Mutex
-	ctx    context.Context    //nolint:containedctx // see context
+	ctx    context.Context    // see context
 	cancel context.CancelFunc // never called: the deadline cancels ctx
 }
 

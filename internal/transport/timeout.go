@@ -104,7 +104,7 @@ var errNoConnection = fmt.Errorf("no connection in time: %w", os.ErrDeadlineExce
 // mapConnectTimeout returns errNoConnection if err is a timeout while connecting, and err otherwise. go-redis returns
 // the bare context error only while connecting. The timeout of a read may match it too, but then the command may have run.
 func mapConnectTimeout(err error) error {
-	if err == context.Canceled || err == context.DeadlineExceeded { //nolint:errorlint,err113 // see above
+	if err == context.Canceled || err == context.DeadlineExceeded { //nolint:errorlint // see above
 		return errNoConnection
 	}
 	return err

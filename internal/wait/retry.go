@@ -34,8 +34,8 @@ type result struct {
 type caller struct {
 	loop           *Loop
 	spec           Spec
-	result                          // of the last attempt
-	ctx            context.Context  //nolint:containedctx // lives as long as the call
+	result         // of the last attempt
+	ctx            context.Context
 	deadline       time.Time        // zero means no limit
 	timeout        <-chan time.Time // fires at the deadline
 	minAttemptTime time.Duration    // for the first attempt, even beyond the deadline

@@ -138,8 +138,8 @@ func TestHoldOfAnOwnerIsNotDropped(t *testing.T) {
 
 // errHookContext calls a function whenever Err is called.
 type errHookContext struct {
-	context.Context //nolint:containedctx // it is a context
-	onErr           func()
+	context.Context
+	onErr func()
 }
 
 func (c errHookContext) Err() error {

@@ -35,7 +35,7 @@ type actor struct {
 	*process
 	*rand.Rand
 	worker int
-	stop   context.Context //nolint:containedctx // the run's, not a call's
+	stop   context.Context // the run's, not a call's
 	owners int             // so far
 	link   *register.Link  // to the guarded resource
 }

@@ -18,7 +18,7 @@ const checkInterval = 100 * time.Millisecond
 
 // acquireSpec describes how to acquire a lock or permits.
 type acquireSpec struct {
-	ctx   context.Context //nolint:containedctx // of one call
+	ctx   context.Context // of one call
 	end   context.CancelFunc
 	wait  bool // Lock, not TryLock
 	opts  []rlock.Option

@@ -120,8 +120,8 @@ func (a *actor) useExpirable() {
 
 // every is the context of several permits. Its Err checks each one.
 type every struct {
-	context.Context //nolint:containedctx // it is a context
-	ps              []*rsemaphore.Permit
+	context.Context
+	ps []*rsemaphore.Permit
 }
 
 func (c every) Err() error {

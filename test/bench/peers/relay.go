@@ -126,7 +126,7 @@ func (r *relay) queueCommands(ctx context.Context, client io.Reader, server net.
 		if errors.Is(err, errNotACommand) {
 			return err
 		} else if err != nil {
-			return nil //nolint:nilerr // the client has disconnected
+			return nil // the client has disconnected
 		}
 		p := packet{to: server, data: raw}
 		if slices.Contains([]string{"eval", "evalsha", "eval_ro", "evalsha_ro", "set"}, name) {
