@@ -18,7 +18,7 @@ verify: ## run every check; PART="lint faults" selects parts, and LONG=1 their l
 compat: ## check compatibility with earlier releases: API, flags, JSON, stored data, mixed versions
 	@scripts/verify.sh compat
 
-bench: ## measure speed; PART is client (default), peers (other libraries), load, replay (beside Redisson), fleet, cost, compile, redisson or trials; see scripts/bench.sh
+bench: ## measure speed; PART is client (default), peers (other libraries), load, replay (beside Redisson), fleet, cost, decay, compile, redisson or trials; see scripts/bench.sh
 	@scripts/bench.sh $(PART)
 
 generate: $(addprefix generate-,$(or $(PART),llms demo ui)) ## regenerate llms.txt, the README's animation and the screenshot; PART=llms, demo or ui selects one

@@ -9,6 +9,7 @@
 #   replay     one schedule of requests with holdfast and with Redisson (4 minutes); WINDOW=20s; needs a JDK and Maven
 #   fleet      10, 100 and 500 clients on one name (4 minutes); CLIENTS=10,100, WINDOW=1s
 #   cost       what a free name costs Redis and the client (1 minute); needs valgrind
+#   decay      a fleet's throughput in a long overload, in fake time
 #   compile    the CPU time of compiling (2 minutes); AT=commit also measures that commit
 #   redisson   how fairly two JVMs and two Go clients share one lock
 #   trials     the losses, failovers and restarts of docs/reliability.md
@@ -36,11 +37,12 @@ case ${1:-client} in
   client) benchmark ./test/bench ;;
   peers) compare -rounds "${ROUNDS:-9}" ;;
   load | replay | fleet | cost) compare "-$1" ;;
+  decay) go test -tags verify -count=1 -timeout 60m -v -run '^TestDecay' ./integration/simulation/liveness ;;
   compile) scripts/bench-compile.sh ${AT:+"$AT"} ;;
   redisson) benchmark ./integration/redisson ;;
   trials) benchmark ./integration/trials -tags verify ;;
   *)
-    echo "no part is called '$1'. The parts are: client peers load replay fleet cost compile redisson trials" >&2
+    echo "no part is called '$1'. The parts are: client peers load replay fleet cost decay compile redisson trials" >&2
     exit 2
     ;;
 esac

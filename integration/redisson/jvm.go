@@ -19,6 +19,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+// Newest is the newest version of Redisson that the tests and benchmarks use.
+const Newest = "4.8.0"
+
 // startTimeout is how long a JVM may take until its Redisson is connected.
 const startTimeout = 90 * time.Second
 

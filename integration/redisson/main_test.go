@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	newest = "4.8.0"
+	newest = redisson.Newest
 	older  = "3.52.0"
 	// oldest is tested for what docs/redisson.md says works with it.
 	oldest = "3.17.7"

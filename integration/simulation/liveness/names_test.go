@@ -290,12 +290,20 @@ func TestFleetUsuallyServesTheFirst22SecondsOfAnOverload(t *testing.T) {
 	for _, clients := range []int{20, 50} {
 		t.Run(fmt.Sprint(clients), func(t *testing.T) {
 			t.Parallel()
-			s := steady(t, 0, 2*ms)
-			s.clients, s.shedAbove = clients, 0
-			s.scriptTime, s.load, s.length = slowScript, 2, 22*time.Second
-			requireCapacityInMostRuns(t, s, (*streamHistory).checkRequests)
+			requireCapacityInMostRuns(t, overloadedFleet(t, clients, 22*time.Second), (*streamHistory).checkRequests)
 		})
 	}
+}
+
+// overloadedFleet returns a stream of twice the server's capacity, from clients that shed load at any rate.
+func overloadedFleet(t *testing.T, clients int, length time.Duration) stream {
+	s := steady(t, 0, 2*ms)
+	s.clients = clients
+	s.shedAbove = 0
+	s.scriptTime = slowScript
+	s.load = 2
+	s.length = length
+	return s
 }
 
 // Each client takes the queue of the others for distance. That must not lengthen the queue until commands time out.

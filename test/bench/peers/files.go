@@ -28,6 +28,8 @@ const (
 const (
 	pageTitle     = "# Benchmarks\n\n"           // precedes namesSection
 	afterSections = "## Versions and settings\n" // follows the other sections
+	// firstUntemplated begins the rest of the page, whose figures come from the commands that it names.
+	firstUntemplated = "\n## Layered code\n"
 )
 
 // pattern matches the section. The submatch is the text between its markers.
@@ -48,6 +50,9 @@ func writePage(dir string, text, chart []byte) error {
 				return err
 			}
 		}
+	}
+	if at := bytes.Index(old, []byte(firstUntemplated)); at >= 0 {
+		text = slices.Concat(text, old[at:])
 	}
 	return errors.Join(os.WriteFile(path, text, 0o644), os.WriteFile(filepath.Join(dir, "benchmarks.svg"), chart, 0o644))
 }

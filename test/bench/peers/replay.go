@@ -27,6 +27,9 @@ func planReplays(run string, window time.Duration) ([]replayJob, error) {
 	var jobs []replayJob
 	for i, m := range mixes {
 		players := []player{holdfastPlayer, redissonPlayer}
+		if m.kind == redisson.Lock {
+			players = append(players, ownerPlayer)
+		}
 		if m.withPlain {
 			players = append(players, plainPlayer)
 		}
@@ -72,7 +75,7 @@ func (p replayPage) write(out string) error {
 // measureReplays runs the jobs one after another.
 func measureReplays(ctx context.Context, jobs []replayJob, serverAddr, relayAddr string) (p replayPage, err error) {
 	p.Time = jobs[0].Window
-	p.Redisson = redissonVersion
+	p.Redisson = redisson.Newest
 	if p.Server, err = serverVersion(ctx, serverAddr); err != nil {
 		return p, err
 	}

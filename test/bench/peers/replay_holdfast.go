@@ -15,7 +15,7 @@ import (
 
 // playHoldfast runs s with new holdfast clients, as JVM.Play does with Redisson. It fails if a request has any error
 // but a timed-out wait.
-func playHoldfast(ctx context.Context, url string, s redisson.Schedule, options ...holdfast.Option) ([]redisson.Outcome, error) {
+func playHoldfast(ctx context.Context, url string, s redisson.Schedule, p player, options ...holdfast.Option) ([]redisson.Outcome, error) {
 	var clients []*holdfast.Client
 	for range s.Clients {
 		c, err := holdfast.Open(url, options...)
@@ -38,6 +38,10 @@ func playHoldfast(ctx context.Context, url string, s redisson.Schedule, options 
 			return nil, errors.Join(err, calls.Wait())
 		}
 		calls.Go(func() error {
+			ctx := ctx
+			if p == ownerPlayer {
+				ctx = holdfast.WithOwner(ctx)
+			}
 			called := time.Now()
 			err := whileHolding(ctx, clients[r.Client], s, r.Kind, func(context.Context) error {
 				outcomes[i] = redisson.Outcome{Served: true, Waited: time.Since(called)}

@@ -16,6 +16,7 @@ type player string
 const (
 	holdfastPlayer player = "holdfast"
 	redissonPlayer player = "Redisson"
+	ownerPlayer    player = "WithOwner"  // holdfast, with an explicit owner for each request
 	plainPlayer    player = "plain lock" // holdfast, with a renewed plain lock for every request
 )
 
@@ -51,5 +52,5 @@ func (j replayJob) play(ctx context.Context, jvm *redisson.JVM) ([]redisson.Outc
 }
 
 func (j replayJob) do() ([]redisson.Outcome, error) {
-	return playHoldfast(context.Background(), j.URL, j.schedule())
+	return playHoldfast(context.Background(), j.URL, j.schedule(), j.Player)
 }

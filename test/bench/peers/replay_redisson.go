@@ -11,18 +11,16 @@ import (
 	"github.com/holdfast-go/holdfast/integration/redisson"
 )
 
-const redissonVersion = "4.7.0"
-
 // startRedisson compiles and starts the Java peer, and warms it up with a short schedule of every mix. The working
 // directory must be the root of the repository.
 func startRedisson(ctx context.Context, addr string) (*redisson.JVM, error) {
-	compile := exec.CommandContext(ctx, "scripts/redisson.sh", redissonVersion)
+	compile := exec.CommandContext(ctx, "scripts/redisson.sh", redisson.Newest)
 	compile.Stderr = os.Stderr
 	home, err := compile.Output()
 	if err != nil {
 		return nil, fmt.Errorf("compile the Java peer: %w", err)
 	}
-	jvm, err := redisson.Launch(strings.TrimSpace(string(home)), redisson.Config{Version: redissonVersion, Addrs: []string{addr}})
+	jvm, err := redisson.Launch(strings.TrimSpace(string(home)), redisson.Config{Version: redisson.Newest, Addrs: []string{addr}})
 	if err != nil {
 		return nil, err
 	}

@@ -35,7 +35,7 @@ func TestHoldfastPlaysEveryMix(t *testing.T) {
 			s.Lease = redistest.Hang
 		}
 		s.Requests = s.Requests[:20]
-		outcomes, err := playHoldfast(t.Context(), srv.URL(), s, clienttest.Options()...)
+		outcomes, err := playHoldfast(t.Context(), srv.URL(), s, holdfastPlayer, clienttest.Options()...)
 		require.NoError(t, err, m.id)
 		require.Len(t, outcomes, 20, m.id)
 		require.NotContains(t, outcomes, redisson.Outcome{}, m.id)
@@ -51,13 +51,13 @@ func TestReplayTellsGrantsTimeoutsAndErrorsApart(t *testing.T) {
 		{Client: 0, Kind: redisson.ReadLock},
 		{Client: 1, Kind: redisson.WriteLock},
 	}}
-	outcomes, err := playHoldfast(t.Context(), srv.URL(), s, clienttest.Options()...)
+	outcomes, err := playHoldfast(t.Context(), srv.URL(), s, holdfastPlayer, clienttest.Options()...)
 	require.NoError(t, err)
 	require.True(t, outcomes[0].Served)
 	require.Zero(t, outcomes[1])
 
 	s.Requests[1].Kind = redisson.Semaphore
-	_, err = playHoldfast(t.Context(), srv.URL(), s, clienttest.Options()...)
+	_, err = playHoldfast(t.Context(), srv.URL(), s, holdfastPlayer, clienttest.Options()...)
 	require.ErrorIs(t, err, holdfast.ErrInvalid)
 }
 
@@ -83,7 +83,8 @@ func TestReplaySectionIsWrittenAndKept(t *testing.T) {
 	dir := t.TempDir()
 	text, err := page{Contestants: contestants}.markdown()
 	require.NoError(t, err)
-	require.NoError(t, writePage(dir, text, nil))
+	const rest = firstUntemplated + "other figures\n"
+	require.NoError(t, writePage(dir, []byte(string(text)+rest), nil))
 	jobs, err := planReplays("lease-170/plain", 100*time.Millisecond)
 	require.NoError(t, err)
 	row := newReplayRow(jobs[0], make([]redisson.Outcome, len(jobs[0].schedule().Requests)), 0)
@@ -93,6 +94,7 @@ func TestReplaySectionIsWrittenAndKept(t *testing.T) {
 	text, err = os.ReadFile(filepath.Join(dir, pageFile))
 	require.NoError(t, err)
 	require.Contains(t, string(text), "\n| 170 with a lease | plain lock | ")
+	require.Contains(t, string(text), rest)
 
 	_, err = planReplays("no such row", 0)
 	require.ErrorContains(t, err, "selects nothing")
