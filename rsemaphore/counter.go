@@ -105,7 +105,8 @@ func (s counter) Exists(ctx context.Context) (bool, error) { return s.obj.KeyExi
 
 // Expire makes the semaphore expire after d, and reports whether it exists. d must be positive and is
 // rounded up to whole milliseconds. The acquired permits of an Expirable expire with it, and their
-// holders find out at the next renewal.
+// holders find out at the next renewal. A permit with a fixed lease isn't renewed, so its holder finds
+// out only at Release, and another caller may enter beside it. To clean up names, use WithLimit instead.
 //
 // It returns the errors of TrySetPermits.
 func (s counter) Expire(ctx context.Context, d time.Duration) (bool, error) {
@@ -117,8 +118,8 @@ func (s counter) Expire(ctx context.Context, d time.Duration) (bool, error) {
 }
 
 // Delete removes the semaphore and reports whether it existed. The acquired permits of an Expirable are
-// removed with it, and their holders find out at the next renewal. Waiters keep waiting until the number
-// of permits is set again, unless they use WithLimit or WithDefault.
+// removed with it, and their holders find out at the next renewal, or with a fixed lease only at Release.
+// Waiters keep waiting until the number of permits is set again, unless they use WithLimit or WithDefault.
 //
 // Delete a semaphore only when it is not in use. Permits of a plain Semaphore that are released
 // afterwards, including those of a canceled Acquire, are added to the free permits of a semaphore that
