@@ -62,13 +62,13 @@ func (e *entry) warnLeavingWaiterLocked(now time.Time, w *waiter, cancelErr erro
 	case isAtDeadline && task.IsClosed(g.callerDone): // the hold lasts although its context has ended too
 		e.warnSelfDeadlockLocked(w, g.callSite, anotherHoldMessage+"; this call has reached its deadline")
 	case now.Sub(g.since) >= report.Stuck && !g.mayBeCooldown(): // the holder may be repeating this call
-		e.warnSelfDeadlockLocked(w, g.callSite, anotherHoldMessage+"; this call has given up")
+		e.warnSelfDeadlockLocked(w, g.callSite, anotherHoldMessage+"; an attempt has given up")
 	}
 }
 
 // mayBeCooldown reports whether g may be a fixed lease that is left to expire. No work has asked for its context then.
 func (g *grant) mayBeCooldown() bool {
-	return g.lease != nil && !g.lease.isRenewed() && g.cancel == nil
+	return g.lease != nil && !g.lease.isRenewed() && !g.lease.fixed.isWatched
 }
 
 // lastingBlockerLocked returns a local hold that has blocked w for its whole wait, or nil. A call that waits for its own

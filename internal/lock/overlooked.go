@@ -41,16 +41,25 @@ func (l *Lock) WarnUnlockOverlooks(ctx context.Context, err error, asked hold.Ca
 	}
 }
 
-// otherSideOf is acquiredWith for the other mode. It ignores the read hold of a downgrade, after which a deferred Unlock of the
-// writer is meant to find nothing.
+// otherSideOf is acquiredWith for the other mode. It ignores a writer that may have read too, as in a downgrade. Such code
+// releases one side early, and its deferred Unlock is meant to find nothing.
 func (l *Lock) otherSideOf(scope *owner.Scope) *grant {
+	other := Read
 	if l.kind.Mode == Read {
-		return l.acquiredWith(scope, Write, isSameOrInnerScope)
+		other = Write
 	}
-	if g := l.acquiredWith(scope, Read, isSameOrInnerScope); g != nil && g.root.kind.Mode == Read {
-		return g
+	g := l.acquiredWith(scope, other, isSameOrInnerScope)
+	if g == nil {
+		return nil
 	}
-	return nil
+	g.entry.lock()
+	defer g.entry.unlock()
+	isDowngrade := other == Read && g.root.kind.Mode == Write
+	mayHaveRead := other == Write && g.isParent
+	if isDowngrade || mayHaveRead {
+		return nil
+	}
+	return g
 }
 
 // scopeMatch reports whether a call from scope may be about a hold that was acquired in the scope taken.

@@ -8,16 +8,20 @@ import (
 // maxCountedNames bounds the memory of heldPermits. A plain semaphore's permits may never be released by their process.
 const maxCountedNames = 16_384
 
+// maxEmptiedNames does the same for the names whose last permit was released.
+const maxEmptiedNames = 1024
+
 // heldPermits counts the permits that a client has acquired and not released, for the hint in a slow wait's record.
 type heldPermits struct {
-	mu    sync.Mutex
-	byKey map[string]permitCount
+	mu        sync.Mutex
+	byKey     map[string]permitCount
+	emptiedAt map[string]time.Time // of some names without permits
 }
 
 type permitCount struct {
 	held       int64
 	heldSince  time.Time // when held rose above 0
-	releasedAt time.Time // zero if none was released since then
+	releasedAt time.Time // zero if no release is known
 }
 
 // CountPermits records that the client has acquired n permits of a semaphore, or has given up -n. r may be nil.
@@ -32,6 +36,10 @@ func (r *Reporter) CountPermits(key string, n int64) {
 	count.held += n
 	if count.held <= 0 {
 		delete(p.byKey, key)
+		if p.emptiedAt == nil || len(p.emptiedAt) >= maxEmptiedNames {
+			p.emptiedAt = make(map[string]time.Time)
+		}
+		p.emptiedAt[key] = time.Now()
 		return
 	}
 	if p.byKey == nil {
@@ -45,6 +53,7 @@ func (r *Reporter) CountPermits(key string, n int64) {
 	}
 	if !isKnown {
 		count.heldSince = time.Now()
+		count.releasedAt = p.emptiedAt[key]
 	} else if n < 0 {
 		count.releasedAt = time.Now()
 	}
@@ -52,7 +61,7 @@ func (r *Reporter) CountPermits(key string, n int64) {
 }
 
 // mayBlock reports whether the client's own permits may be what blocks a wait: it holds some, and has released none for Stuck.
-// A name without permits is forgotten, so permits that are younger than the wait may have followed a release.
+// A name without permits can be forgotten, so permits that are younger than the wait may have followed a release.
 func (p *heldPermits) mayBlock(w *waitGroup) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -35,7 +35,7 @@ type classState struct {
 	callers         int           // of the batches in flight
 	roundTrip       time.Duration // an estimate, which rises slowly
 	latestRoundTrip time.Duration
-	silentSince     time.Time // the last reply or, if that is later, when inFlight rose above 0
+	silentSince     time.Time // the last reply that counts for the class or, if that is later, when inFlight rose above 0
 }
 
 func (b *batches) inFlight() (n int) {

@@ -22,8 +22,8 @@ type HubTasks struct {
 	StallTimeout time.Duration
 }
 
-// isStalled reports whether commands are in flight only because of the stall timeout. Each class counts by itself, because
-// queries get their replies while writes are paused.
+// isStalled reports whether commands are in flight only because of the stall timeout. Replies to queries don't count for
+// writes, because queries get their replies while writes are paused.
 func (s *server) isStalled() bool {
 	if s.cfg.StallTimeout == 0 {
 		return false

@@ -251,6 +251,12 @@ func TestLoggerLearnsThatASemaphoreIsNotReentrant(t *testing.T) {
 		require.ErrorIs(s, onePermit(s.Connect()).Do(s.Ctx, nested), holdfast.ErrNotAcquired)
 		require.Len(s, s.logged("slow wait"), 2)
 		require.Len(s, s.logged("isn't reentrant"), 1, "the client holds no permit now")
+
+		time.Sleep(time.Minute)
+		require.NoError(s, sem.Do(s.Ctx, nothing))
+		require.ErrorIs(s, sem.Do(s.Ctx, nested), holdfast.ErrNotAcquired)
+		require.Len(s, s.logged("slow wait"), 3)
+		require.Len(s, s.logged("isn't reentrant"), 1, "the client has just released a permit")
 	})
 }
 

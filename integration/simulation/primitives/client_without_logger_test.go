@@ -347,8 +347,9 @@ func TestClientWithoutLoggerIsQuietAboutCorrectCode(t *testing.T) {
 			c := s.Connect()
 			require.NoError(s, c.Lock("reserved").Do(s.Ctx, nothing, holdfast.AtLeast(time.Hour)))
 			require.NoError(s, bubble.ErrOf(c.Lock("leased").TryLock(s.Ctx, holdfast.Lease(time.Hour))))
+			require.NoError(s, bubble.ErrOf(c.MultiLock(c.Lock("a"), c.Lock("b")).TryLock(s.Ctx, holdfast.Lease(time.Hour))))
 			time.Sleep(time.Minute)
-			for _, name := range []string{"reserved", "leased"} {
+			for _, name := range []string{"reserved", "leased", "a", "b"} {
 				require.ErrorIs(s, c.Lock(name).Do(s.Ctx, nothing, holdfast.Wait(3*time.Second)), holdfast.ErrNotAcquired)
 			}
 		},
@@ -359,6 +360,13 @@ func TestClientWithoutLoggerIsQuietAboutCorrectCode(t *testing.T) {
 			defer s.unlock(take(s, ctx, rw.Read()))
 			require.NoError(s, rw.Write().Unlock(ctx))
 			require.ErrorIs(s, rw.Write().Unlock(ctx), holdfast.ErrNotHeld)
+		},
+		"a reader's deferred Unlock inside a write hold": func(s scene) {
+			rw := s.Connect().RWLock("a")
+			ctx := holdfast.WithOwner(s.Ctx)
+			defer s.unlock(take(s, ctx, rw.Write()))
+			s.unlock(take(s, ctx, rw.Read()))
+			require.ErrorIs(s, rw.Read().Unlock(ctx), holdfast.ErrNotHeld)
 		},
 		"a short outage": func(s scene) {
 			c := s.Connect()
