@@ -29,7 +29,7 @@ type Hub struct {
 	sharded func(context.Context) (bool, error)
 	tasks   Tasks
 	log     *slog.Logger
-	// stallTimeout is the least time for the reply to a ping. It is 0 unless the kernel ends dead connections.
+	// stallTimeout is the least time for the reply to a ping. It is 0 unless an unacknowledged write ends a connection.
 	stallTimeout time.Duration
 
 	// routeBackoff delays a channel that has failed before it is routed again. Its jitter is drawn once, so that the

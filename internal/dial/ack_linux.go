@@ -1,24 +1,19 @@
 package dial
 
 import (
-	"net"
 	"syscall"
-	"time"
+	"unsafe"
 )
 
-const hasAckTimeout = true
+const seesAcks = true
 
-// tcpUserTimeout is TCP_USER_TIMEOUT, which package syscall lacks on some architectures.
-const tcpUserTimeout = 0x12
-
-// setAckTimeout makes reads and writes fail with ETIMEDOUT once sent data has gone unacknowledged for timeout.
-func setAckTimeout(conn net.Conn, timeout time.Duration) error {
-	socket, err := conn.(syscall.Conn).SyscallConn()
-	if err != nil {
-		return err
-	}
-	return socket.Control(func(fd uintptr) {
-		// A sandbox may refuse the option. The connection works all the same, and the read timeout ends it if it dies.
-		_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, tcpUserTimeout, int(timeout.Milliseconds()))
+// hasUnacked reports whether the peer has yet to acknowledge data of a socket. It returns false if the socket is closed, or
+// if a sandbox refuses the query. The read timeout then ends a dead connection.
+func hasUnacked(socket syscall.RawConn) bool {
+	var bytes int32
+	var errno syscall.Errno
+	err := socket.Control(func(fd uintptr) {
+		_, _, errno = syscall.Syscall(syscall.SYS_IOCTL, fd, syscall.TIOCOUTQ, uintptr(unsafe.Pointer(&bytes)))
 	})
+	return err == nil && errno == 0 && bytes > 0
 }

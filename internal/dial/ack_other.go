@@ -2,12 +2,8 @@
 
 package dial
 
-import (
-	"errors"
-	"net"
-	"time"
-)
+import "syscall"
 
-const hasAckTimeout = false
+const seesAcks = false
 
-func setAckTimeout(net.Conn, time.Duration) error { return errors.ErrUnsupported }
+func hasUnacked(syscall.RawConn) bool { return false }

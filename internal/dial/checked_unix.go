@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -35,11 +36,12 @@ type checkedConn struct {
 	isEmpty    atomic.Bool
 	hasReplied atomic.Bool
 	isClosed   atomic.Bool // by the server
-	timedOut   error       // the ETIMEDOUT of a Read, which alone uses it
+	acks       *ackTimer   // nil without the stall timeout
 }
 
-// withIdleCheck returns conn as a checkedConn. plain is the connection below it.
-func withIdleCheck(conn *tls.Conn, plain net.Conn) (net.Conn, error) {
+// withIdleCheck returns conn as a checkedConn. plain is the connection below it. Unless ackTimeout is 0, reads time out
+// once a write has gone unacknowledged for that long.
+func withIdleCheck(conn *tls.Conn, plain net.Conn, ackTimeout time.Duration) (net.Conn, error) {
 	socket, err := plain.(syscall.Conn).SyscallConn()
 	if err != nil {
 		return nil, err
@@ -49,6 +51,13 @@ func withIdleCheck(conn *tls.Conn, plain net.Conn) (net.Conn, error) {
 		var first [1]byte
 		_, _, err := syscall.Recvfrom(int(fd), first[:], syscall.MSG_PEEK)
 		c.isEmpty.Store(errors.Is(err, syscall.EAGAIN))
+	}
+	if ackTimeout > 0 {
+		c.acks = &ackTimer{
+			timeout:    ackTimeout,
+			hasUnacked: func() bool { return hasUnacked(socket) },
+			onDead:     func() { _ = plain.SetReadDeadline(time.Now()) }, // it fails only after Close, which ends a read too
+		}
 	}
 	return c, nil
 }
@@ -76,32 +85,31 @@ func (c *checkedConn) SetWriteDeadline(t time.Time) error {
 // isQuiet reports whether the socket is open and has no input. It doesn't block, because no socket of package net does.
 func (c *checkedConn) isQuiet() bool { return c.socket.Control(c.peek) == nil && c.isEmpty.Load() }
 
-// Read implements net.Conn. The kernel reports ETIMEDOUT once, and then the end of the stream. go-redis discards the first
-// error when it looks for a push notification, so Read repeats that error.
+var errUnacked = &net.OpError{Op: "read", Net: "tcp", Err: os.ErrDeadlineExceeded}
+
+// Read implements net.Conn.
 func (c *checkedConn) Read(p []byte) (int, error) {
-	if c.timedOut != nil {
-		return 0, c.timedOut
+	if c.acks.hasExpired() { // go-redis may have set another deadline since
+		return 0, errUnacked
 	}
 	n, err := c.Conn.Read(p)
 	if n > 0 {
 		c.hasReplied.Store(true)
-	}
-	if errors.Is(err, syscall.ETIMEDOUT) {
-		c.timedOut = err
 	}
 	return n, c.explain(err)
 }
 
 // Write implements net.Conn.
 func (c *checkedConn) Write(p []byte) (int, error) {
+	c.acks.restart()
 	n, err := c.Conn.Write(p)
 	return n, c.explain(err)
 }
 
-// Close implements net.Conn. It is no error that the close alert can't be sent to a server that has closed the connection,
-// or on a connection that the kernel has ended.
+// Close implements net.Conn. It is no error that the close alert can't be sent to a server that has closed the connection.
 func (c *checkedConn) Close() error {
-	if err := c.Conn.Close(); !script.IsBrokenConn(err) && !errors.Is(err, syscall.ETIMEDOUT) {
+	c.acks.stop()
+	if err := c.Conn.Close(); !script.IsBrokenConn(err) {
 		return err
 	}
 	return nil

@@ -62,8 +62,7 @@ func NewClient(url string, c Defaults) (redis.UniversalClient, error) {
 	o.ReadTimeout = cmp.Or(o.ReadTimeout, c.ReadTimeout)
 	slotMap := slotMapHook{isShared: !c.Private}
 	if c.StallTimeout > 0 {
-		// If a connection ended before the read timeout, go-redis would retry a query on the next dead connection.
-		d.ackTimeout = o.ReadTimeout - firstRetransmission
+		d.ackTimeout = o.ReadTimeout
 		slotMap.readTimeout = o.ReadTimeout
 		// go-redis would derive these from the longer timeout.
 		o.PoolTimeout = cmp.Or(o.PoolTimeout, o.ReadTimeout+time.Second)

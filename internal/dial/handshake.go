@@ -42,18 +42,14 @@ func slowHandshakeOf(u *URL) slowHandshake {
 func (d *dialer) startTLS(ctx context.Context, plain net.Conn, addr string) (net.Conn, error) {
 	handshake := func(ctx context.Context) (net.Conn, error) {
 		conn := tls.Client(plain, d.tlsConfig(hostOf(addr)))
-		err := d.scheme.handshake(ctx, conn, addr)
-		if err == nil && d.ackTimeout > 0 { // not earlier, because a server with a full accept queue acknowledges nothing
-			err = setAckTimeout(plain, d.ackTimeout)
-		}
-		if err != nil {
+		if err := d.scheme.handshake(ctx, conn, addr); err != nil {
 			_ = plain.Close() // the handshake error matters more
 			return nil, err
 		}
 		if !d.checksIdle {
 			return conn, nil
 		}
-		return withIdleCheck(conn, plain)
+		return withIdleCheck(conn, plain, d.ackTimeout)
 	}
 	switch d.slowHandshake {
 	case prolongsDial:

@@ -2,14 +2,12 @@ package dial
 
 import "time"
 
-// A frozen Redis still acknowledges packets, and a dropped connection doesn't. So if the kernel ends a connection whose data
+// A frozen Redis still acknowledges packets, and a dropped connection doesn't. So if an ackTimer ends a connection whose data
 // isn't acknowledged, the read timeout can be long enough for a stall. stall.go of package transport says why TLS needs that.
 
 const (
 	// stallTimeout is the default read timeout of go-redis.
 	stallTimeout = 5 * time.Second
-	// firstRetransmission is the usual least time before the kernel retransmits. Its timeout counts from then.
-	firstRetransmission = 200 * time.Millisecond
 	// leastLeaseOfLimitedPool leaves a renewal the time for several stall timeouts.
 	leastLeaseOfLimitedPool = 30 * time.Second
 )
@@ -17,7 +15,7 @@ const (
 // StallTimeout returns Defaults.StallTimeout for a private client with the default command timeout, and with the given lease.
 func StallTimeout(u *URL, lease time.Duration) time.Duration {
 	o := &u.Options
-	if !hasAckTimeout || !u.UseTLS || o.ReadTimeout != 0 {
+	if !seesAcks || !u.UseTLS || o.ReadTimeout != 0 {
 		return 0
 	}
 	// Stalled commands can take all connections of a limited pool, so a renewal must have the time to wait for them.

@@ -1,9 +1,8 @@
 package dial
 
 import (
-	"io"
-	"net"
-	"syscall"
+	"os"
+	"sync"
 	"testing"
 	"time"
 
@@ -38,38 +37,41 @@ func TestWhichURLsGetTheStallTimeout(t *testing.T) {
 	}
 }
 
-func TestOnlyTheStallTimeoutSetsTheSocketOption(t *testing.T) {
+func TestOnlyTheStallTimeoutLimitsTheWaitForAnAck(t *testing.T) {
 	t.Parallel()
-	for stall, want := range map[time.Duration]time.Duration{0: 0, stallTimeout: 1300 * time.Millisecond} {
-		conn, _ := connectTLS(t, "rediss", "", Defaults{Private: true, ReadTimeout: 1500 * time.Millisecond, StallTimeout: stall})
-		require.NoError(t, conn.(*checkedConn).socket.Control(func(fd uintptr) {
-			got, err := syscall.GetsockoptInt(int(fd), syscall.IPPROTO_TCP, tcpUserTimeout)
-			assert.NoError(t, err)
-			assert.EqualValues(t, want.Milliseconds(), got)
-		}))
-	}
+	conn, _ := connectTLS(t, "rediss", "", Defaults{Private: true, ReadTimeout: redistest.Never})
+	require.Nil(t, conn.(*checkedConn).acks)
+
+	conn, _ = connectTLS(t, "rediss", "", Defaults{Private: true, ReadTimeout: redistest.Never, StallTimeout: stallTimeout})
+	acks := conn.(*checkedConn).acks
+	require.Equal(t, redistest.Never, acks.timeout)
+	_, err := conn.Write([]byte("unread"))
+	require.NoError(t, err)
+	redistest.Eventually(t, func() bool { return !acks.hasUnacked() }, "a server that doesn't read acknowledges")
 }
 
-// endedConn is a connection that the kernel has given up on.
-type endedConn struct {
-	net.Conn
-	hasReported bool
-}
-
-func (c *endedConn) Read([]byte) (int, error) {
-	if c.hasReported {
-		return 0, io.EOF
-	}
-	c.hasReported = true
-	return 0, &net.OpError{Op: "read", Err: syscall.ETIMEDOUT}
-}
-
-func TestEveryReadReportsTheKernelsTimeout(t *testing.T) {
+// The server doesn't read, so its receive buffer fills.
+func TestEveryReadTimesOutAfterAnUnacknowledgedWrite(t *testing.T) {
 	t.Parallel()
-	conn := &checkedConn{Conn: &endedConn{}}
+	conn, _ := connectTLS(t, "rediss", "", Defaults{Private: true, ReadTimeout: time.Millisecond, StallTimeout: stallTimeout})
+	var writing sync.WaitGroup
+	defer writing.Wait()
+	defer conn.Close()
+	writing.Go(func() {
+		for chunk := make([]byte, 1<<16); ; {
+			if _, err := conn.Write(chunk); err != nil {
+				return
+			}
+		}
+	})
 	for range 2 {
-		_, err := conn.Read(make([]byte, 1))
-		require.True(t, script.IsTimeout(err), err)
+		require.NoError(t, conn.SetReadDeadline(time.Time{}))
+		ended := make(chan error, 1)
+		go func() {
+			_, err := conn.Read(make([]byte, 1))
+			ended <- err
+		}()
+		require.ErrorIs(t, redistest.Receive(t, ended, "the read's end"), os.ErrDeadlineExceeded)
 	}
 }
 

@@ -80,7 +80,8 @@ func (s *server) scheduleHandshakeLocked(now time.Time, b *batch) time.Time {
 	case isPrompt, b.hasShortTimeout, c.inFlight == 0:
 		h.slowAddAt = time.Time{}
 	case s.cfg.StallTimeout > 0 && s.conns.silence(now) >= silentTime:
-		// The kernel would end a dead connection, so another one wouldn't help. The end of a batch repeats this decision.
+		// A dead link would end its connection, so the server has most likely stalled, and another connection wouldn't help.
+		// The end of a batch repeats this decision.
 		h.slowAddAt = time.Time{}
 		return now.Add(s.cfg.StallTimeout)
 	case len(c.waiting) >= s.maxBatchSize(): // one connection can't carry that many

@@ -9,7 +9,7 @@ import (
 )
 
 // A read timeout closes its connection. With TLS, a whole fleet then needs handshakes after a stall, which make further replies
-// late, and those close further connections. So a client whose kernel ends dead connections, as package dial arranges, waits
+// late, and those close further connections. So a client that ends unacknowledged connections, as package dial does, waits
 // for a reply until Config.StallTimeout. These have shorter timeouts:
 //
 //   - Dials, the slot map and the sentinels, because another server may answer.

@@ -1,7 +1,9 @@
 package transport
 
 import (
+	"net"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -44,5 +46,12 @@ func TestReplyLimitWithTheStallTimeout(t *testing.T) {
 	} {
 		require.Equal(t, want, New(rdb, Config{ReadTimeout: read, StallTimeout: stall}).ReplyLimit(command))
 		require.NoError(t, rdb.Close())
+	}
+}
+
+func TestKernelsTimeoutIsAReadTimeout(t *testing.T) {
+	for _, err := range []error{syscall.ETIMEDOUT, &net.OpError{Op: "read", Err: syscall.ETIMEDOUT}} {
+		require.True(t, script.IsTimeout(WrapError(err)))
+		require.Equal(t, failTimeout, failureOf(err))
 	}
 }

@@ -1,0 +1,27 @@
+package dial
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestAckTimerExpiresOnlyIfTheLatestWriteIsUnacknowledged(t *testing.T) {
+	for _, isUnacked := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			a := &ackTimer{timeout: time.Second, hasUnacked: func() bool { return isUnacked }, onDead: func() {}}
+			for range 2 {
+				a.restart()
+				a.check() // as a timer does that has fired just before the write
+				time.Sleep(time.Second - time.Nanosecond)
+			}
+			synctest.Wait()
+			require.False(t, a.hasExpired())
+			time.Sleep(time.Nanosecond)
+			synctest.Wait()
+			require.Equal(t, isUnacked, a.hasExpired())
+		})
+	}
+}
