@@ -17,8 +17,8 @@
 // for it go before the next writer, which waits at most one second for them to acquire the lock. A waiter that dies
 // delays others by at most 5 s if it is a writer, or 1 s if it is a reader.
 //
-// A writer that repeats a short Wait without a pause acts as one long wait, so new readers stay blocked behind a long read
-// hold. A pause between its attempts, such as 100 ms, admits the readers.
+// A writer that repeats a short Wait without a pause acts as one long wait, so new readers can stay blocked behind a long read
+// hold. A pause between its attempts, such as 100 ms, admits the readers that get notifications.
 //
 // A write phase is one write hold, unless its client has a backlog. Then the phase lasts for up to a time slice (see
 // package rlock), in which the client passes the lock to its writers that have already waited longer than a slice.
