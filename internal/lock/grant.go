@@ -48,6 +48,7 @@ type grant struct {
 	// Guarded by the entry's mutex.
 	state         grantState
 	isParent      bool         // another grant has re-entered it
+	hasRead       bool         // it is the root of a read hold that has re-entered
 	releasing     bool         // an Unlock is canceling its context before a handoff; stays set
 	stopRequested bool         // Shutdown has asked its holder to release it
 	isDrained     bool         // Shutdown releases it instead of its holder

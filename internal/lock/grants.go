@@ -43,6 +43,7 @@ func (s *grantSet) add(g *grant) {
 	g.chain[g.kind.Mode]++
 	if g.parent != nil {
 		g.root = g.parent.root
+		g.root.hasRead = g.root.hasRead || g.kind.Mode == Read
 		g.parent.isParent = true
 	}
 	s.push(g)

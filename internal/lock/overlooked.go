@@ -41,7 +41,7 @@ func (l *Lock) WarnUnlockOverlooks(ctx context.Context, err error, asked hold.Ca
 	}
 }
 
-// otherSideOf is acquiredWith for the other mode. It ignores a writer that may have read too, as in a downgrade. Such code
+// otherSideOf is acquiredWith for the other mode. It ignores a writer that has read too, as in a downgrade. Such code
 // releases one side early, and its deferred Unlock is meant to find nothing.
 func (l *Lock) otherSideOf(scope *owner.Scope) *grant {
 	other := Read
@@ -54,9 +54,7 @@ func (l *Lock) otherSideOf(scope *owner.Scope) *grant {
 	}
 	g.entry.lock()
 	defer g.entry.unlock()
-	isDowngrade := other == Read && g.root.kind.Mode == Write
-	mayHaveRead := other == Write && g.isParent
-	if isDowngrade || mayHaveRead {
+	if g.root.kind.Mode == Write && g.root.hasRead {
 		return nil
 	}
 	return g

@@ -149,6 +149,7 @@ func unlockOtherSide(s scene, taken, other rlock.Locker) {
 	ctx := holdfast.WithOwner(s.Ctx)
 	s.unlock(take(s, ctx, other))
 	defer s.unlock(s.must(taken.Lock(ctx)))
+	require.NoError(s, taken.Do(ctx, nothing))
 	require.ErrorIs(s, other.Unlock(ctx), holdfast.ErrNotHeld)
 	require.Regexp(s, `taken=\S+logger_test.go:\d+ asked=\S+logger_test.go:\d+`, s.logged(""))
 }
