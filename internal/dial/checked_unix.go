@@ -76,7 +76,7 @@ func (c *checkedConn) SetDeadline(t time.Time) error {
 // SetWriteDeadline implements net.Conn. go-redis calls it before it encodes a command. An error of Write would come too late,
 // because an encoded command counts as one that may have run.
 func (c *checkedConn) SetWriteDeadline(t time.Time) error {
-	if c.isClosed.Load() {
+	if c.isClosed.Load() || c.acks.hasExpired() {
 		return transport.ErrClosedIdle
 	}
 	return c.Conn.SetWriteDeadline(t)
@@ -109,7 +109,7 @@ func (c *checkedConn) Write(p []byte) (int, error) {
 // Close implements net.Conn. It is no error that the close alert can't be sent to a server that has closed the connection.
 func (c *checkedConn) Close() error {
 	c.acks.stop()
-	if err := c.Conn.Close(); !script.IsBrokenConn(err) {
+	if err := c.Conn.Close(); !script.IsBrokenConn(err) && !errors.Is(err, syscall.ETIMEDOUT) { // keep-alive has failed
 		return err
 	}
 	return nil

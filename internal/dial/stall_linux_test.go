@@ -53,7 +53,7 @@ func TestOnlyTheStallTimeoutLimitsTheWaitForAnAck(t *testing.T) {
 // The server doesn't read, so its receive buffer fills.
 func TestEveryReadTimesOutAfterAnUnacknowledgedWrite(t *testing.T) {
 	t.Parallel()
-	conn, _ := connectTLS(t, "rediss", "", Defaults{Private: true, ReadTimeout: time.Millisecond, StallTimeout: stallTimeout})
+	conn, _ := connectTLS(t, "rediss", "", Defaults{Private: true, ReadTimeout: 100 * time.Millisecond, StallTimeout: stallTimeout})
 	var writing sync.WaitGroup
 	defer writing.Wait()
 	defer conn.Close()

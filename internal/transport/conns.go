@@ -48,6 +48,7 @@ type conns struct {
 	// silentSince is when the server last replied or, if that is later, got its first unanswered batch. It is zero while
 	// every batch has had its reply.
 	silentSince time.Time
+	hasFailed   bool // the latest batch has ended without a reply
 }
 
 // silence returns for how long the server has left commands without a reply.

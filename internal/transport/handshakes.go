@@ -79,9 +79,7 @@ func (s *server) scheduleHandshakeLocked(now time.Time, b *batch) time.Time {
 	switch {
 	case isPrompt, b.hasShortTimeout, c.inFlight == 0:
 		h.slowAddAt = time.Time{}
-	case s.cfg.StallTimeout > 0 && s.conns.silence(now) >= silentTime:
-		// A dead link would end its connection, so the server has most likely stalled, and another connection wouldn't help.
-		// The end of a batch repeats this decision.
+	case s.waitsOutStallLocked(now): // the end of a batch repeats this decision
 		h.slowAddAt = time.Time{}
 		return now.Add(s.cfg.StallTimeout)
 	case len(c.waiting) >= s.maxBatchSize(): // one connection can't carry that many

@@ -244,7 +244,8 @@ func (s *server) finish(b *batch) {
 		s.conns.handshakes.replied(now, c, s.batches.inFlight()+s.batches.waiting() == 0)
 		s.repliedLocked(now, b.sentAt)
 	}
-	if err == nil || IsReply(err) {
+	s.conns.hasFailed = err != nil && !IsReply(err)
+	if !s.conns.hasFailed {
 		c.silentSince = now
 		s.batches.byClass[readOnly].silentSince = now // a server that runs writes runs queries too
 		s.conns.silentSince = now

@@ -35,6 +35,14 @@ func (s *server) isStalled() bool {
 	})
 }
 
+// waitsOutStallLocked reports whether the server is silent, and a further connection is unlikely to help. A batch that has
+// failed before the stall timeout suggests dead connections instead.
+func (s *server) waitsOutStallLocked(now time.Time) bool {
+	silence := s.conns.silence(now)
+	hasFailedEarly := s.conns.hasFailed && silence < s.cfg.StallTimeout
+	return s.cfg.StallTimeout > 0 && silence >= silentTime && !hasFailedEarly
+}
+
 // limitTimeInQueue returns a channel for batch.canceled that ends a renewal's wait for a connection after its timeout. The
 // connections in use may come free only after the lease has expired. The watchdog limits the attempts in flight, so it
 // could make none for the next primary.
