@@ -49,7 +49,7 @@ func TestLsShowsProgressOnlyOnATerminal(t *testing.T) {
 
 	var table, piped, stderr strings.Builder
 	seen := shown(func(terminal io.Writer) { ls(&table, terminal, "xterm") })
-	require.Regexp(t, `holdfast: scanning, 8% done, (0 names|1 name) found`, seen)
+	require.Regexp(t, `holdfast: scanning, 25% done, (0 names|1 name) found`, seen)
 	require.True(t, strings.HasSuffix(seen, eraseLine), "%q", seen)
 
 	ls(&piped, &stderr, "xterm")
