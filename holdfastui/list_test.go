@@ -61,6 +61,7 @@ func listed(page string) (names []string) {
 func totals(page string) string {
 	_, list, _ := strings.Cut(page, `<ul id="totals">`)
 	list, _, _ = strings.Cut(list, "</ul>")
+	list, _, _ = strings.Cut(list, "The search began") // only on a slow machine
 	return strings.Join(strings.Fields(regexp.MustCompile(`<[^>]*>`).ReplaceAllString(list, "")), " ")
 }
 

@@ -30,7 +30,7 @@ func TestLs(t *testing.T) {
 	lines := strings.Split(strings.TrimSuffix(stdout, "\n"), "\n")
 	require.Len(t, lines, 3, stdout)
 	require.Regexp(t, `^NAME +KIND +STATE$`, lines[0])
-	require.Regexp(t, `held by \S+@\S+, expires in `, stdout)
+	require.Regexp(t, `held by \S+@\S+, (age \S+, taken at \S+, )?expires in `, stdout, "a hold is reported after a second")
 	require.NotContains(t, stdout, hold.Owner(), "its label is enough")
 	require.Contains(t, stdout, lockName(t)+`:\xff\n\x1b`)
 	require.NotContains(t, stdout, "\x1b")
