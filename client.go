@@ -164,7 +164,7 @@ func newClient(rdb redis.UniversalClient, owned io.Closer, sentinels checkup.Sen
 	if !s.Runner.MayShard {
 		sharded = nil
 	}
-	hub = pubsub.New(rdb, sharded, transport.HubTasks{Group: s.Tasks, StallTimeout: set.stallTimeout}, s.Log)
+	hub = pubsub.New(rdb, sharded, s.Tasks, s.Log)
 	if set.idle > 0 {
 		hub.SetIdleTimeout(set.idle)
 	}

@@ -41,10 +41,13 @@ var (
 
 // connection is the state of a link's current connection.
 type connection struct {
+	socket transport.Socket // nil without the stall timeout
+
 	begun      time.Time
 	lastRead   time.Time
 	deadAt     time.Time // unless something is read before
-	pinged     bool      // since lastRead
+	pingedAt   time.Time // zero if there was no ping since lastRead
+	stallEnd   time.Time // see decideStallEnd
 	needsProbe bool      // since lastRead
 	moved      bool      // a failover is suspected, so the link must reconnect
 	healthy    bool      // it has confirmed a subscription
@@ -60,8 +63,18 @@ type connection struct {
 func (c *connection) markAlive(now time.Time) {
 	c.lastRead = now
 	c.deadAt = now.Add(2 * pingAfter)
-	c.pinged = false
+	c.pingedAt = time.Time{}
+	c.stallEnd = time.Time{}
 	c.needsProbe = false
+}
+
+// decideStallEnd returns until when an overdue pong may still arrive, because the server is only slow. That may be in the past.
+// It asks the socket once for each ping, because a later write is unacknowledged for a moment.
+func (c *connection) decideStallEnd() time.Time {
+	if c.socket != nil && c.stallEnd.IsZero() && !c.pingedAt.IsZero() {
+		c.stallEnd = c.pingedAt.Add(c.socket.StallTimeout())
+	}
+	return c.stallEnd
 }
 
 // next returns the commands to send now, which share one verb, and how long to sleep if nothing happens. An error
@@ -80,19 +93,16 @@ func (l *link) next(now time.Time) (verb string, commands [][]string, sleep time
 
 	c := l.conn
 	// The probe's timeout counts from now, not from the call of Doubt, because this goroutine may run late.
-	if probeDeadline := now.Add(max(probeTimeout, l.hub.stallTimeout)); c.needsProbe && probeDeadline.Before(c.deadAt) {
+	if probeDeadline := now.Add(probeTimeout); c.needsProbe && probeDeadline.Before(c.deadAt) {
 		c.deadAt = probeDeadline
 	}
 	switch {
 	case c.moved && due(c.begun.Add(minConnectionAge)):
 		return "", nil, 0, errMoved
-	case due(c.deadAt), len(c.pending) > 0 && due(c.pendingFrom.Add(2*pingAfter)):
+	case due(c.deadAt) && due(c.decideStallEnd()), len(c.pending) > 0 && due(c.pendingFrom.Add(2*pingAfter)):
 		return "", nil, 0, errDead
-	case !c.pinged && c.needsProbe, !c.pinged && due(c.lastRead.Add(pingAfter)):
-		c.pinged = true
-		if stallEnd := now.Add(l.hub.stallTimeout); stallEnd.After(c.deadAt) {
-			c.deadAt = stallEnd
-		}
+	case c.pingedAt.IsZero() && c.needsProbe, c.pingedAt.IsZero() && due(c.lastRead.Add(pingAfter)):
+		c.pingedAt = now
 		return "ping", [][]string{nil}, 0, nil // the rest doesn't wait for the pong
 	case len(c.pending) > 0:
 		return "", nil, sleep, nil // channels added in the meantime share the next command

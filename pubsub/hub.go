@@ -29,8 +29,6 @@ type Hub struct {
 	sharded func(context.Context) (bool, error)
 	tasks   Tasks
 	log     *slog.Logger
-	// stallTimeout is the least time for the reply to a ping. It is 0 unless an unacknowledged write ends a connection.
-	stallTimeout time.Duration
 
 	// routeBackoff delays a channel that has failed before it is routed again. Its jitter is drawn once, so that the
 	// channels of one node stay together while clients drift apart.
@@ -66,9 +64,6 @@ func New(rdb redis.UniversalClient, sharded func(context.Context) (bool, error),
 
 		routeBackoff: task.Backoff{First: task.Jitter(minReconnect), Max: task.Jitter(maxReconnect)},
 		idleTimeout:  idleAfter,
-	}
-	if ofClient, ok := tasks.(transport.HubTasks); ok {
-		h.stallTimeout = ofClient.StallTimeout
 	}
 	h.cluster, _ = transport.Unwrap(rdb).(*redis.ClusterClient)
 	h.unrouted = h.linkLocked("unrouted", verbs{})

@@ -174,7 +174,7 @@ func (l *link) session() error {
 	ctx := l.hub.tasks.Context()
 	ps := l.begin().Subscribe(ctx) // without a channel go-redis neither connects nor subscribes
 	dead := make(chan error, 1)
-	sending := ctx // until the connection is established
+	sending, lastDialed := transport.WatchDials(ctx) // until the connection is established
 	reading := false
 	defer func() {
 		_ = ps.Close() // stops read; an error changes nothing
@@ -197,7 +197,7 @@ func (l *link) session() error {
 			if reading {
 				continue
 			}
-			l.connected() // the first command opens the connection
+			l.connected(lastDialed()) // the first command opens the connection
 			sending = noReconnect
 			reading = l.hub.tasks.Go(func() {
 				defer close(dead)
@@ -232,9 +232,13 @@ func (l *link) begin() redis.UniversalClient {
 }
 
 // connected restarts the timeouts of a new connection, because dialing may have taken longer than a reply may.
-func (l *link) connected() {
+func (l *link) connected(socket transport.Socket) {
+	if socket != nil {
+		socket.StopAckTimer() // it would end the connection sooner than a ping does, and cost a handshake
+	}
 	l.hub.mu.Lock()
 	defer l.hub.mu.Unlock()
+	l.conn.socket = socket
 	l.conn.markAlive(time.Now())
 	l.conn.pendingFrom = l.conn.lastRead
 }

@@ -20,6 +20,7 @@ type ackTimer struct {
 	mu        sync.Mutex
 	timer     *time.Timer // calls check; nil until the first write
 	writtenAt time.Time
+	isStopped bool
 }
 
 // restart must precede each write.
@@ -29,6 +30,9 @@ func (a *ackTimer) restart() {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if a.isStopped {
+		return
+	}
 	a.writtenAt = time.Now()
 	if a.timer == nil {
 		a.timer = time.AfterFunc(a.timeout, a.check)
@@ -41,7 +45,7 @@ func (a *ackTimer) check() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	isLatest := time.Since(a.writtenAt) >= a.timeout // a write may have come since the timer fired
-	if isLatest && a.hasUnacked() {
+	if isLatest && !a.isStopped && a.hasUnacked() {
 		a.isDead.Store(true)
 		a.onDead()
 	}
@@ -49,12 +53,14 @@ func (a *ackTimer) check() {
 
 func (a *ackTimer) hasExpired() bool { return a != nil && a.isDead.Load() }
 
+// stop is final: later writes don't restart the timer.
 func (a *ackTimer) stop() {
 	if a == nil {
 		return
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	a.isStopped = true
 	if a.timer != nil {
 		a.timer.Stop()
 	}

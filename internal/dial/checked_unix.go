@@ -106,6 +106,17 @@ func (c *checkedConn) Write(p []byte) (int, error) {
 	return n, c.explain(err)
 }
 
+// StopAckTimer implements transport.Socket.
+func (c *checkedConn) StopAckTimer() { c.acks.stop() }
+
+// StallTimeout implements transport.Socket.
+func (c *checkedConn) StallTimeout() time.Duration {
+	if c.acks == nil || c.acks.hasUnacked() {
+		return 0
+	}
+	return stallTimeout
+}
+
 // Close implements net.Conn. It is no error that the close alert can't be sent to a server that has closed the connection.
 func (c *checkedConn) Close() error {
 	c.acks.stop()

@@ -68,6 +68,14 @@ func hostOf(addr string) string {
 
 // dial opens a connection. go-redis limits ctx to its DialTimeout. No command has been sent if it fails.
 func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	conn, err := d.connect(ctx, network, addr)
+	if socket, ok := conn.(transport.Socket); ok && d.ackTimeout > 0 {
+		transport.ReportDial(ctx, socket)
+	}
+	return conn, err
+}
+
+func (d *dialer) connect(ctx context.Context, network, addr string) (net.Conn, error) {
 	if d.slowHandshake == outlastsDial {
 		if conn := d.finished.to(addr).take(); conn != nil {
 			return conn, nil

@@ -64,6 +64,7 @@
 //	query.go, node.go              plain commands as values; scans
 //	timeout.go, inline.go          the timeouts of an attempt; commands on the caller's goroutine
 //	stall.go                       keeping TLS connections through a stall
+//	socket.go                      handing a dialed connection to its subscriber
 //	pool.go, conns.go              the pools of go-redis; when a connection is opened
 //	handshakes.go, discard.go      opening connections with TLS; closing idle ones
 //	health.go                      what recent commands say about a server

@@ -4,8 +4,6 @@ import (
 	"context"
 	"slices"
 	"time"
-
-	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // A read timeout closes its connection. With TLS, a whole fleet then needs handshakes after a stall, which make further replies
@@ -15,12 +13,6 @@ import (
 //   - Dials, the slot map and the sentinels, because another server may answer.
 //   - Renewals, if half of their remaining lease is shorter.
 //   - Callers, for whom the server is unavailable once it has been silent for Config.ReadTimeout.
-
-// HubTasks is the pubsub.Tasks of a client. It also brings the hub the stall timeout, which is no public setting.
-type HubTasks struct {
-	*task.Group
-	StallTimeout time.Duration
-}
 
 // isStalled reports whether commands are in flight only because of the stall timeout. Replies to queries don't count for
 // writes, because queries get their replies while writes are paused.

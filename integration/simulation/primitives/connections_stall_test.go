@@ -1,6 +1,8 @@
 package primitives
 
 import (
+	"context"
+	"net"
 	"sync"
 	"testing"
 	"time"
@@ -106,19 +108,48 @@ func TestRenewalKeepsItsTimeoutInAStall(t *testing.T) {
 	})
 }
 
-func TestSubscriptionKeepsItsConnectionInAStall(t *testing.T) {
-	playEach(t, 1, map[string]bool{"ping": false, "probe": true}, func(s scene, isProbed bool) {
-		proxy, rdb := s.DialVia(0, bubble.RoundTrip)
+// fixedSocket is a transport.Socket whose writes are all acknowledged, or none if it is 0.
+type fixedSocket time.Duration
+
+func (fixedSocket) StopAckTimer() {}
+
+func (f fixedSocket) StallTimeout() time.Duration { return time.Duration(f) }
+
+func TestOnlyAnAcknowledgedPingGetsTheStallTimeout(t *testing.T) {
+	type ping struct {
+		isProbe bool
+		socket  fixedSocket
+		timeout time.Duration
+	}
+	playEach(t, 1, map[string]ping{
+		"ping in a stall":  {socket: fixedSocket(stallTimeout), timeout: stallTimeout},
+		"probe in a stall": {isProbe: true, socket: fixedSocket(stallTimeout), timeout: stallTimeout},
+		"lost ping":        {timeout: pingAfter},
+		"lost probe":       {isProbe: true, timeout: 500 * time.Millisecond},
+	}, func(s scene, p ping) {
+		proxy, rdb := s.DialVia(0, bubble.RoundTrip, func(o *redis.Options) {
+			dial := o.Dialer
+			o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+				transport.ReportDial(ctx, p.socket)
+				return dial(ctx, network, addr)
+			}
+		})
 		h := &hub{scene: s, tasks: task.NewGroup()}
-		h.Hub = pubsub.New(rdb, nil, transport.HubTasks{Group: h.tasks, StallTimeout: stallTimeout}, nil)
+		h.Hub = pubsub.New(rdb, nil, h.tasks, nil)
 		defer h.stop()
 		defer h.ready("n").Close()
-		proxy.Add(faultproxy.Rule{Match: faultproxy.Cmd("ping"), Times: 1, Do: faultproxy.Delay(stallTimeout - bubble.Moment)})
-		if isProbed {
-			h.Doubt(false)
+		connectionsAfter := func(delay time.Duration) int {
+			proxy.Add(faultproxy.Rule{Match: faultproxy.Cmd("ping"), Times: 1, Do: faultproxy.Delay(delay)})
+			if p.isProbe {
+				h.Doubt(false)
+			}
+			time.Sleep(2 * (pingAfter + stallTimeout))
+			return int(rdb.PoolStats().PubSubStats.Created)
 		}
-		time.Sleep(2 * (pingAfter + stallTimeout))
-		require.EqualValues(s, 1, rdb.PoolStats().PubSubStats.Created)
+		for range 2 {
+			require.Equal(s, 1, connectionsAfter(p.timeout-bubble.Moment))
+		}
+		require.Equal(s, 2, connectionsAfter(p.timeout+bubble.Moment))
 	})
 }
 
