@@ -48,7 +48,7 @@ func (c checkup) runAllowingForSlowServer(ctx context.Context) ([]Check, error) 
 	if ctx.Err() != nil || task.IsClosed(c.svc.Tasks.Done()) {
 		return nil, c.interrupted(ctx, nil)
 	}
-	limit := c.transport.ReplyLimit(c.svc.CommandTimeout)
+	limit := c.transport.ReadTimeout()
 	for _, reply := range replies {
 		if isSlow(reply, c.svc.CommandTimeout) && reply < limit {
 			c.slowReply = max(c.slowReply, reply)
@@ -61,7 +61,7 @@ func (c checkup) runAllowingForSlowServer(ctx context.Context) ([]Check, error) 
 	}
 	for i, check := range checks {
 		if node, ok := silentNode(check); ok && replies[node] >= limit {
-			err := fmt.Errorf("%w: it is slow: a reply takes %v, but the client waits only %v", errs.ErrUnavailable, replies[node].Round(time.Millisecond), limit)
+			err := fmt.Errorf("%w: it is slow: a reply takes %v, but %s", errs.ErrUnavailable, replies[node].Round(time.Millisecond), c.describeReadTimeout())
 			checks[i] = problem(RoundTrip, Failed, err, slowAdvice+timeoutAdvice+", and any read_timeout with it")
 			if node != "" {
 				checks[i].locate(node)
@@ -70,6 +70,14 @@ func (c checkup) runAllowingForSlowServer(ctx context.Context) ([]Check, error) 
 		}
 	}
 	return checks, nil
+}
+
+func (c checkup) describeReadTimeout() string {
+	read := c.transport.ReadTimeout()
+	if stall := c.transport.StallTimeout(); stall > 0 {
+		return fmt.Sprintf("the client counts Redis as unavailable after %v, and waits at most %v", read, stall)
+	}
+	return fmt.Sprintf("the client waits only %v", read)
 }
 
 // silentNode reports whether check failed for lack of a reply. It returns the address of the node if that is known, on a cluster.

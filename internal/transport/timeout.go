@@ -25,11 +25,11 @@ func (t *Transport) sendContext(ctx context.Context) (context.Context, context.C
 	return t.cfg.attemptContext(ctx, 0)
 }
 
-// ReplyLimit returns how long a reply may take before calls fail.
-func (t *Transport) ReplyLimit(commandTimeout time.Duration) time.Duration {
-	if t.cfg.StallTimeout > 0 && t.cluster == nil { // a cluster's slot map doesn't get the stall timeout
-		return min(t.cfg.StallTimeout, commandTimeout)
-	}
+// StallTimeout returns Config.StallTimeout.
+func (t *Transport) StallTimeout() time.Duration { return t.cfg.StallTimeout }
+
+// ReadTimeout returns how long a reply may take before its server counts as unavailable.
+func (t *Transport) ReadTimeout() time.Duration {
 	limit := max(t.cfg.ReadTimeout, connectTimeout)
 	switch own, appliesContext := readOptionsOf(t.bare); {
 	case own <= 0:

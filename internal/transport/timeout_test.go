@@ -38,17 +38,6 @@ func TestNoInlineSendWhileCommandsHang(t *testing.T) {
 	})
 }
 
-func TestReplyLimitWithTheStallTimeout(t *testing.T) {
-	const read, command, stall = 1500 * time.Millisecond, 3 * time.Second, 5 * time.Second
-	for want, rdb := range map[time.Duration]redis.UniversalClient{
-		command: redis.NewClient(&redis.Options{ReadTimeout: stall, ContextTimeoutEnabled: true}),
-		read:    redis.NewClusterClient(&redis.ClusterOptions{ReadTimeout: stall, ContextTimeoutEnabled: true}),
-	} {
-		require.Equal(t, want, New(rdb, Config{ReadTimeout: read, StallTimeout: stall}).ReplyLimit(command))
-		require.NoError(t, rdb.Close())
-	}
-}
-
 func TestKernelsTimeoutIsAReadTimeout(t *testing.T) {
 	for _, err := range []error{syscall.ETIMEDOUT, &net.OpError{Op: "read", Err: syscall.ETIMEDOUT}} {
 		require.True(t, script.IsTimeout(WrapError(err)))
