@@ -27,7 +27,8 @@ func TestDiagnoseFailsIfEveryReplyIsOverdue(t *testing.T) {
 	require.NoError(t, err)
 	failed := slices.IndexFunc(checks, func(c holdfast.Check) bool { return c.Status == holdfast.CheckFailed })
 	require.NotEqual(t, -1, failed, checks)
-	require.Contains(t, checks[failed].Detail, "unavailable after 1.5s, and waits at most 5s")
+	require.Contains(t, checks[failed].Detail, "unavailable after 1.5s")
+	require.Contains(t, checks[failed].Advice, "WithCommandTimeout to at least 10s")
 }
 
 // slowRelay returns the address of a relay that delays all data from the server at addr.

@@ -61,8 +61,7 @@ func (c checkup) runAllowingForSlowServer(ctx context.Context) ([]Check, error) 
 	}
 	for i, check := range checks {
 		if node, ok := silentNode(check); ok && replies[node] >= limit {
-			err := fmt.Errorf("%w: it is slow: a reply takes %v, but %s", errs.ErrUnavailable, replies[node].Round(time.Millisecond), c.describeReadTimeout())
-			checks[i] = problem(RoundTrip, Failed, err, slowAdvice+timeoutAdvice+", and any read_timeout with it")
+			checks[i] = c.overdue(replies[node])
 			if node != "" {
 				checks[i].locate(node)
 			}
@@ -72,12 +71,16 @@ func (c checkup) runAllowingForSlowServer(ctx context.Context) ([]Check, error) 
 	return checks, nil
 }
 
-func (c checkup) describeReadTimeout() string {
-	read := c.transport.ReadTimeout()
+// overdue returns the result for a server whose replies outlast the read timeout.
+func (c checkup) overdue(reply time.Duration) Check {
+	limit := "the client waits only"
+	advice := ", and any read_timeout with it"
 	if stall := c.transport.StallTimeout(); stall > 0 {
-		return fmt.Sprintf("the client counts Redis as unavailable after %v, and waits at most %v", read, stall)
+		limit = "the client counts Redis as unavailable after"
+		advice = fmt.Sprintf(" to at least %v, because half of it replaces the %v for which a command keeps its TLS connection", 2*stall, stall)
 	}
-	return fmt.Sprintf("the client waits only %v", read)
+	err := fmt.Errorf("%w: it is slow: a reply takes %v, but %s %v", errs.ErrUnavailable, reply.Round(time.Millisecond), limit, c.transport.ReadTimeout())
+	return problem(RoundTrip, Failed, err, slowAdvice+timeoutAdvice+advice)
 }
 
 // silentNode reports whether check failed for lack of a reply. It returns the address of the node if that is known, on a cluster.
