@@ -47,7 +47,7 @@ type connection struct {
 	lastRead   time.Time
 	deadAt     time.Time // unless something is read before
 	pingedAt   time.Time // zero if there was no ping since lastRead
-	stallEnd   time.Time // see decideStallEnd
+	stallEnd   time.Time // until when an acknowledged ping may outlast deadAt; otherwise zero
 	needsProbe bool      // since lastRead
 	moved      bool      // a failover is suspected, so the link must reconnect
 	healthy    bool      // it has confirmed a subscription
@@ -68,13 +68,15 @@ func (c *connection) markAlive(now time.Time) {
 	c.needsProbe = false
 }
 
-// decideStallEnd returns until when an overdue pong may still arrive, because the server is only slow. That may be in the past.
-// It asks the socket once for each ping, because a later write is unacknowledged for a moment.
-func (c *connection) decideStallEnd() time.Time {
-	if c.socket != nil && c.stallEnd.IsZero() && !c.pingedAt.IsZero() {
-		c.stallEnd = c.pingedAt.Add(c.socket.StallTimeout())
+// checkPingAck sets stallEnd if the server's kernel has acknowledged the ping. It must precede every further write, because the
+// socket doesn't tell which write is unacknowledged.
+func (c *connection) checkPingAck() {
+	if c.socket == nil || c.pingedAt.IsZero() || !c.stallEnd.IsZero() {
+		return
 	}
-	return c.stallEnd
+	if timeout := c.socket.StallTimeout(); timeout > 0 {
+		c.stallEnd = c.pingedAt.Add(timeout)
+	}
 }
 
 // next returns the commands to send now, which share one verb, and how long to sleep if nothing happens. An error
@@ -96,12 +98,14 @@ func (l *link) next(now time.Time) (verb string, commands [][]string, sleep time
 	if probeDeadline := now.Add(probeTimeout); c.needsProbe && probeDeadline.Before(c.deadAt) {
 		c.deadAt = probeDeadline
 	}
+	c.checkPingAck()
+	mayPing := c.pingedAt.IsZero()
 	switch {
 	case c.moved && due(c.begun.Add(minConnectionAge)):
 		return "", nil, 0, errMoved
-	case due(c.deadAt) && due(c.decideStallEnd()), len(c.pending) > 0 && due(c.pendingFrom.Add(2*pingAfter)):
+	case due(c.deadAt) && due(c.stallEnd), len(c.pending) > 0 && due(c.pendingFrom.Add(2*pingAfter)):
 		return "", nil, 0, errDead
-	case c.pingedAt.IsZero() && c.needsProbe, c.pingedAt.IsZero() && due(c.lastRead.Add(pingAfter)):
+	case mayPing && c.needsProbe, mayPing && due(c.lastRead.Add(pingAfter)):
 		c.pingedAt = now
 		return "ping", [][]string{nil}, 0, nil // the rest doesn't wait for the pong
 	case len(c.pending) > 0:

@@ -27,7 +27,7 @@
 //
 //   - The connection is dead but not closed. The hub notices after about 6 s, or within half a second after a call of
 //     [Hub.Doubt]. With the defaults of holdfast.Open for TLS on Linux, a ping that the server's kernel has
-//     acknowledged by then has 5 s for its reply.
+//     acknowledged by then has 5 s for its reply. SUBSCRIBE always has 6 s.
 //   - A failover leaves the connection at the former master. The hub reconnects to the new one. A client that only
 //     waits has no command that could fail and reveal the failover. So with Sentinel, the hub sends CLIENT INFO twice
 //     per second while it has waiters and receives nothing. With sharded pub/sub, it checks the slot map of go-redis at

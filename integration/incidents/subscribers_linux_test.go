@@ -19,7 +19,7 @@ import (
 )
 
 // Each topology dials a subscription in its own way, and must hand its socket to the hub.
-func TestSubscriberKeepsItsTLSConnection(t *testing.T) {
+func TestSubscriberKeepsItsTLSConnectionUnlessItIsDead(t *testing.T) {
 	const ackTimeout, length = 1500 * time.Millisecond, 2 * time.Second
 	for _, kind := range []topology.Kind{topology.Single, topology.Sentinel, topology.Cluster} {
 		t.Run(string(kind), func(t *testing.T) {
@@ -53,6 +53,12 @@ func TestSubscriberKeepsItsTLSConnection(t *testing.T) {
 			require.NoError(t, mend())
 			redistest.Receive(t, ready, "a subscription during the packet loss")
 			require.Empty(t, first.Wake(), "a reconnect during the packet loss has woken the waiter")
+
+			incidents["dropped"](t, d)
+			start := time.Now()
+			hub.Doubt(false)
+			redistest.Receive(t, first.Wake(), "the reconnect")
+			require.Less(t, time.Since(start), ackTimeout, "a probe finds a dead connection sooner than a command does")
 		})
 	}
 }

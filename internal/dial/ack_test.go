@@ -25,3 +25,15 @@ func TestAckTimerExpiresOnlyIfTheLatestWriteIsUnacknowledged(t *testing.T) {
 		})
 	}
 }
+
+func TestStoppedAckTimerNeverExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := &ackTimer{timeout: time.Second, hasUnacked: func() bool { return true }, onDead: func() {}}
+		a.restart()
+		a.stop()
+		a.restart()
+		time.Sleep(time.Minute)
+		a.check() // as a timer does that has fired just before stop
+		require.False(t, a.hasExpired())
+	})
+}

@@ -35,18 +35,19 @@ type checkedConn struct {
 	peek       func(fd uintptr) // sets isEmpty; a closure for each check would allocate
 	isEmpty    atomic.Bool
 	hasReplied atomic.Bool
-	isClosed   atomic.Bool // by the server
-	acks       *ackTimer   // nil without the stall timeout
+	isClosed   atomic.Bool   // by the server
+	acks       *ackTimer     // nil without the stall timeout
+	stall      time.Duration // Defaults.StallTimeout
 }
 
 // withIdleCheck returns conn as a checkedConn. plain is the connection below it. Unless ackTimeout is 0, reads time out
-// once a write has gone unacknowledged for that long.
-func withIdleCheck(conn *tls.Conn, plain net.Conn, ackTimeout time.Duration) (net.Conn, error) {
+// once a write has gone unacknowledged for that long, until StopAckTimer.
+func withIdleCheck(conn *tls.Conn, plain net.Conn, ackTimeout, stall time.Duration) (net.Conn, error) {
 	socket, err := plain.(syscall.Conn).SyscallConn()
 	if err != nil {
 		return nil, err
 	}
-	c := &checkedConn{Conn: conn, socket: socket}
+	c := &checkedConn{Conn: conn, socket: socket, stall: stall}
 	c.peek = func(fd uintptr) {
 		var first [1]byte
 		_, _, err := syscall.Recvfrom(int(fd), first[:], syscall.MSG_PEEK)
@@ -111,16 +112,17 @@ func (c *checkedConn) StopAckTimer() { c.acks.stop() }
 
 // StallTimeout implements transport.Socket.
 func (c *checkedConn) StallTimeout() time.Duration {
-	if c.acks == nil || c.acks.hasUnacked() {
+	if hasUnacked(c.socket) {
 		return 0
 	}
-	return stallTimeout
+	return c.stall
 }
 
-// Close implements net.Conn. It is no error that the close alert can't be sent to a server that has closed the connection.
+// Close implements net.Conn. It is no error that the close alert can't be sent to a server that has closed the connection,
+// or after keep-alive has failed.
 func (c *checkedConn) Close() error {
 	c.acks.stop()
-	if err := c.Conn.Close(); !script.IsBrokenConn(err) && !errors.Is(err, syscall.ETIMEDOUT) { // keep-alive has failed
+	if err := c.Conn.Close(); !script.IsBrokenConn(err) && !errors.Is(err, syscall.ETIMEDOUT) {
 		return err
 	}
 	return nil

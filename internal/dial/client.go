@@ -63,6 +63,7 @@ func NewClient(url string, c Defaults) (redis.UniversalClient, error) {
 	slotMap := slotMapHook{isShared: !c.Private}
 	if c.StallTimeout > 0 {
 		d.ackTimeout = o.ReadTimeout
+		d.stallTimeout = c.StallTimeout
 		slotMap.readTimeout = o.ReadTimeout
 		// go-redis would derive these from the longer timeout.
 		o.PoolTimeout = cmp.Or(o.PoolTimeout, o.ReadTimeout+time.Second)

@@ -48,6 +48,7 @@ func TestOnlyTheStallTimeoutLimitsTheWaitForAnAck(t *testing.T) {
 	_, err := conn.Write([]byte("unread"))
 	require.NoError(t, err)
 	redistest.Eventually(t, func() bool { return !acks.hasUnacked() }, "a server that doesn't read acknowledges")
+	require.Equal(t, stallTimeout, conn.(transport.Socket).StallTimeout())
 }
 
 // The server doesn't read, so its receive buffer fills.
@@ -73,6 +74,7 @@ func TestEveryReadTimesOutAfterAnUnacknowledgedWrite(t *testing.T) {
 		}()
 		require.ErrorIs(t, redistest.Receive(t, ended, "the read's end"), os.ErrDeadlineExceeded)
 	}
+	redistest.Eventually(t, func() bool { return conn.(transport.Socket).StallTimeout() == 0 }, "a subscriber sees it too")
 }
 
 func TestSentinelsAndTheSlotMapDontGetTheStallTimeout(t *testing.T) {

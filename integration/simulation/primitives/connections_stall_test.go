@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -108,34 +109,62 @@ func TestRenewalKeepsItsTimeoutInAStall(t *testing.T) {
 	})
 }
 
-// fixedSocket is a transport.Socket whose writes are all acknowledged, or none if it is 0.
-type fixedSocket time.Duration
+type fakeSocket struct{ hasUnacked atomic.Bool }
 
-func (fixedSocket) StopAckTimer() {}
+func (*fakeSocket) StopAckTimer() {}
 
-func (f fixedSocket) StallTimeout() time.Duration { return time.Duration(f) }
+func (f *fakeSocket) StallTimeout() time.Duration {
+	if f.hasUnacked.Load() {
+		return 0
+	}
+	return stallTimeout
+}
+
+// hubOn returns a hub whose connections all report socket.
+func (s scene) hubOn(socket transport.Socket) (*hub, *faultproxy.Proxy, *redis.Client) {
+	proxy, rdb := s.DialVia(0, bubble.RoundTrip, func(o *redis.Options) {
+		dial := o.Dialer
+		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			transport.ReportDial(ctx, socket)
+			return dial(ctx, network, addr)
+		}
+	})
+	h := &hub{scene: s, tasks: task.NewGroup()}
+	h.Hub = pubsub.New(rdb, nil, h.tasks, nil)
+	return h, proxy, rdb
+}
+
+func TestLaterWriteHidesNoAcknowledgedPing(t *testing.T) {
+	play(t, func(s scene) {
+		socket := &fakeSocket{}
+		h, _, rdb := s.hubOn(socket)
+		defer h.stop()
+		defer h.ready("n").Close()
+		s.Servers[0].Stall(4 * time.Second)
+		h.Doubt(false)
+		time.Sleep(bubble.Moment)
+		defer h.Subscribe("later").Close()
+		time.Sleep(bubble.Moment)
+		socket.hasUnacked.Store(true)
+		time.Sleep(stallTimeout)
+		require.EqualValues(s, 1, rdb.PoolStats().PubSubStats.Created)
+	})
+}
 
 func TestOnlyAnAcknowledgedPingGetsTheStallTimeout(t *testing.T) {
 	type ping struct {
-		isProbe bool
-		socket  fixedSocket
-		timeout time.Duration
+		isProbe, isLost bool
+		timeout         time.Duration
 	}
 	playEach(t, 1, map[string]ping{
-		"ping in a stall":  {socket: fixedSocket(stallTimeout), timeout: stallTimeout},
-		"probe in a stall": {isProbe: true, socket: fixedSocket(stallTimeout), timeout: stallTimeout},
-		"lost ping":        {timeout: pingAfter},
-		"lost probe":       {isProbe: true, timeout: 500 * time.Millisecond},
+		"ping in a stall":  {timeout: stallTimeout},
+		"probe in a stall": {isProbe: true, timeout: stallTimeout},
+		"lost ping":        {isLost: true, timeout: pingAfter},
+		"lost probe":       {isProbe: true, isLost: true, timeout: 500 * time.Millisecond},
 	}, func(s scene, p ping) {
-		proxy, rdb := s.DialVia(0, bubble.RoundTrip, func(o *redis.Options) {
-			dial := o.Dialer
-			o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
-				transport.ReportDial(ctx, p.socket)
-				return dial(ctx, network, addr)
-			}
-		})
-		h := &hub{scene: s, tasks: task.NewGroup()}
-		h.Hub = pubsub.New(rdb, nil, h.tasks, nil)
+		socket := &fakeSocket{}
+		socket.hasUnacked.Store(p.isLost)
+		h, proxy, rdb := s.hubOn(socket)
 		defer h.stop()
 		defer h.ready("n").Close()
 		connectionsAfter := func(delay time.Duration) int {
