@@ -27,6 +27,7 @@ import (
 var (
 	fleetSize    = flag.Int("fleet", 400, "the clients of a large fleet")
 	holdersEvery = flag.Int("holders-every", 5, "one in so many clients of a fleet keeps a renewed hold")
+	hasQueries   = flag.Bool("queries", false, "each client of a fleet also makes a query once a second")
 )
 
 // A fleet is many processes with TLS, each of which takes a lock of its own once a second. Some also keep a renewed hold, every
@@ -145,7 +146,11 @@ func (d *deployment) connectFleet(t *testing.T, s setup, clients int) *fleet {
 		<-next
 		name := fmt.Sprint(tag, i)
 		if s == patientControl {
-			f.add(t, setAndDelete(d.goRedis(t, patientReads), name))
+			rdb := d.goRedis(t, patientReads)
+			f.add(t, setAndDelete(rdb, name))
+			if *hasQueries {
+				f.add(t, func(ctx context.Context) error { return rdb.Exists(ctx, name).Err() })
+			}
 			continue
 		}
 		c := d.holdfast(t, s, holdfast.WithPubSubIdleTimeout(time.Hour))
@@ -156,6 +161,9 @@ func (d *deployment) connectFleet(t *testing.T, s setup, clients int) *fleet {
 			f.holds = append(f.holds, hold)
 		}
 		f.add(t, holdFor(c.Lock(name), 0))
+		if *hasQueries {
+			f.add(t, func(ctx context.Context) error { return errOf(c.Lock(name).IsLocked(ctx)) })
+		}
 		if i%10 == 0 {
 			shared := c.Lock(fmt.Sprint(tag, "shared", i/40))
 			f.add(t, holdFor(shared, 20*time.Millisecond))

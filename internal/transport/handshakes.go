@@ -28,6 +28,7 @@ type handshakes struct {
 	earlyAt      time.Time     // when one was last added before slowAddAt
 	fastest      time.Duration // of the recent replies
 	repliedAt    time.Time
+	settlesAt    time.Time   // see settleAfterStallLocked
 	hasSpare     atomic.Bool // openSpare has run
 }
 
@@ -77,6 +78,8 @@ func (s *server) scheduleHandshakeLocked(now time.Time, b *batch) time.Time {
 	// After the first reply that ends a stall, the estimate of the round trip would still look prompt, in every client at once.
 	isPrompt := h.isPrompt(max(s.conns.silence(now), c.latestRoundTrip))
 	switch {
+	case now.Before(h.settlesAt):
+		return h.settlesAt
 	case isPrompt, b.hasShortTimeout, c.inFlight == 0:
 		h.slowAddAt = time.Time{}
 	case s.waitsOutStallLocked(now): // the end of a batch repeats this decision

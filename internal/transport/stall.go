@@ -35,6 +35,14 @@ func (s *server) waitsOutStallLocked(now time.Time) bool {
 	return s.cfg.StallTimeout > 0 && silence >= silentTime && !hasFailedEarly
 }
 
+// settleAfterStallLocked puts off further connections for a moment after a reply that only the stall timeout has waited for.
+// The calls that have piled up then use all connections, in every client at once.
+func (s *server) settleAfterStallLocked(now time.Time, roundTrip time.Duration) {
+	if s.cfg.StallTimeout > 0 && roundTrip >= s.cfg.ReadTimeout+s.cfg.Replicas.Timeout {
+		s.conns.handshakes.settlesAt = now.Add(silentTime)
+	}
+}
+
 // limitTimeInQueue returns a channel for batch.canceled that ends a renewal's wait for a connection after its timeout. The
 // connections in use may come free only after the lease has expired. The watchdog limits the attempts in flight, so it
 // could make none for the next primary.

@@ -74,6 +74,27 @@ func TestStallOpensHardlyAnyConnection(t *testing.T) {
 	})
 }
 
+// A query normally gets a connection at once if writes use all others, because writes may be paused.
+func TestQueryWaitsBrieflyForAConnectionAfterAStall(t *testing.T) {
+	const settling = 500 * time.Millisecond
+	playEach(t, 1, map[string]time.Duration{"busy": settling - bubble.Moment, "paused": 4 * time.Second}, func(s scene, delay time.Duration) {
+		proxy, rdb := s.DialVia(0, bubble.RoundTrip, bubble.WithTLS, func(o *redis.Options) { o.ReadTimeout = stallTimeout })
+		wire := s.stallTransportOn(rdb)
+		s.Servers[0].Stall(2 * time.Second)
+		require.NoError(s, wire.Once(s.Ctx, trivialCall).Err)
+		end := time.Now()
+
+		proxy.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.Delay(delay)})
+		var write sync.WaitGroup
+		defer write.Wait()
+		write.Go(func() { assert.NoError(s, wire.Once(s.Ctx, trivialCall).Err) })
+		time.Sleep(bubble.RoundTrip)
+		require.NoError(s, bubble.ErrOf(wire.Read(s.Ctx, script.NewQuery(script.Exists, "n"))))
+		require.Equal(s, delay > settling, dialsOf(rdb) > 1, "a connection was opened")
+		s.RequireElapsed(end, min(delay, settling), 8, "the query had its reply")
+	})
+}
+
 func TestStalledServerIsUnavailableAfterTheReadTimeout(t *testing.T) {
 	play(t, func(s scene) {
 		wire, _ := s.stallTransport()
