@@ -77,7 +77,8 @@ func (c checkup) overdue(reply time.Duration) Check {
 	advice := ", and any read_timeout with it"
 	if stall := c.transport.StallTimeout(); stall > 0 {
 		limit = "the client counts Redis as unavailable after"
-		advice = fmt.Sprintf(" to at least %v, because half of it replaces the %v for which a command keeps its TLS connection", 2*stall, stall)
+		needed := max(stall, 2*reply.Round(time.Second))
+		advice = fmt.Sprintf(" to at least %v, because half of it replaces the %v for which a command keeps its TLS connection", 2*needed, stall)
 	}
 	err := fmt.Errorf("%w: it is slow: a reply takes %v, but %s %v", errs.ErrUnavailable, reply.Round(time.Millisecond), limit, c.transport.ReadTimeout())
 	return problem(RoundTrip, Failed, err, slowAdvice+timeoutAdvice+advice)
