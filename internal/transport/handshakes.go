@@ -78,7 +78,7 @@ func (s *server) scheduleHandshakeLocked(now time.Time, b *batch) time.Time {
 	// After the first reply that ends a stall, the estimate of the round trip would still look prompt, in every client at once.
 	isPrompt := h.isPrompt(max(s.conns.silence(now), c.latestRoundTrip))
 	switch {
-	case now.Before(h.settlesAt):
+	case now.Before(h.settlesAt) && !b.mayOpen: // a renewal may have little of its lease left
 		return h.settlesAt
 	case isPrompt, b.hasShortTimeout, c.inFlight == 0:
 		h.slowAddAt = time.Time{}

@@ -95,6 +95,24 @@ func TestQueryWaitsBrieflyForAConnectionAfterAStall(t *testing.T) {
 	})
 }
 
+func TestRenewalGetsAConnectionRightAfterAStall(t *testing.T) {
+	play(t, func(s scene) {
+		proxy, rdb := s.DialVia(0, bubble.RoundTrip, bubble.WithTLS, func(o *redis.Options) { o.ReadTimeout = stallTimeout })
+		wire := s.stallTransportOn(rdb)
+		s.Servers[0].Stall(2 * time.Second)
+		require.NoError(s, wire.Once(s.Ctx, trivialCall).Err)
+
+		proxy.Add(faultproxy.Rule{Match: faultproxy.Cmd("exists"), Do: faultproxy.Delay(time.Second)})
+		var query sync.WaitGroup
+		defer query.Wait()
+		query.Go(func() { assert.NoError(s, bubble.ErrOf(wire.Read(s.Ctx, script.NewQuery(script.Exists, "n")))) })
+		time.Sleep(bubble.RoundTrip)
+		start := time.Now()
+		require.NoError(s, wire.Batch(s.Ctx, []script.Call{trivialCall}, 2*time.Second)[0].Err)
+		s.RequireElapsed(start, 0, 8, "the renewal had its reply")
+	})
+}
+
 func TestStalledServerIsUnavailableAfterTheReadTimeout(t *testing.T) {
 	play(t, func(s scene) {
 		wire, _ := s.stallTransport()
