@@ -37,7 +37,7 @@ func (s *server) waitsOutStallLocked(now time.Time) bool {
 
 // settleAfterStallLocked puts off further connections for a moment after a reply that only the stall timeout has waited for.
 // The calls that have piled up then use all connections, in every client at once. While such replies keep coming, only
-// renewals add a connection; each reply frees one for the other calls.
+// renewals and other batches of Transport.Batch add a connection; each reply frees one for the other calls.
 func (s *server) settleAfterStallLocked(now time.Time, roundTrip time.Duration) {
 	if s.cfg.StallTimeout > 0 && roundTrip >= s.cfg.ReadTimeout+s.cfg.Replicas.Timeout {
 		s.conns.handshakes.settlesAt = now.Add(silentTime)

@@ -50,17 +50,18 @@ func dialsOf(rdb *redis.Client) int {
 
 // A client adds a connection at a random time while replies are slow, so the test counts over many stalls.
 func TestStallOpensHardlyAnyConnection(t *testing.T) {
-	play(t, func(s scene) {
+	lengths := map[string]time.Duration{"within the read timeout": 1400 * time.Millisecond, "beyond it": 4 * time.Second}
+	playEach(t, 1, lengths, func(s scene, length time.Duration) {
 		const clients, stalls = 20, 3
 		opened := 0
 		for range clients {
 			wire, rdb := s.stallTransport()
 			for range stalls {
-				end := s.Servers[0].Stall(4 * time.Second)
+				end := s.Servers[0].Stall(length)
 				var calls sync.WaitGroup
-				for range 3 {
+				for _, pause := range []time.Duration{0, length * 2 / 5, length / 5} {
+					time.Sleep(pause)
 					calls.Go(func() { assert.NoError(s, wire.Once(s.Ctx, trivialCall).Err) })
-					time.Sleep(time.Second)
 				}
 				time.Sleep(time.Until(end) + bubble.RoundTrip) // the first reply has arrived, and the connection is in use again
 				require.NoError(s, wire.Once(s.Ctx, trivialCall).Err)
