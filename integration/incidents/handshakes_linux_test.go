@@ -5,8 +5,6 @@ package incidents
 import (
 	"context"
 	"fmt"
-	"io"
-	"net"
 	"sync"
 	"testing"
 	"time"
@@ -72,7 +70,7 @@ func TestFleetWithTLSAndMinIdleConnsRecoversFromClosedConnections(t *testing.T) 
 func TestSlowHandshakesFailNoCall(t *testing.T) {
 	const clients = 12 // the pause is random
 	d := deploy(t, topology.Single, withTLS, 0)
-	url := "rediss://" + slowToAccept(t, d.primary.Addr(), 2*time.Second) + "?tls_ca_file=" + d.caFile
+	url := "rediss://" + slowRelay(t, d.primary.Addr(), relayDelays{accept: 2 * time.Second}) + "?tls_ca_file=" + d.caFile
 	calls := []func(*holdfast.Client, string) error{
 		func(c *holdfast.Client, _ string) error { return c.Ping(t.Context()) },
 		func(c *holdfast.Client, name string) error {
@@ -93,32 +91,4 @@ func TestSlowHandshakesFailNoCall(t *testing.T) {
 		})
 	}
 	all.Wait()
-}
-
-// slowToAccept returns the address of a relay that passes each connection on after a delay.
-func slowToAccept(t *testing.T, addr string, delay time.Duration) string {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	var relays sync.WaitGroup
-	t.Cleanup(func() {
-		assert.NoError(t, listener.Close())
-		relays.Wait()
-	})
-	// A copy ends with an error when the other one closes its connection.
-	forward := func(to, from net.Conn) {
-		_, _ = io.Copy(to, from)
-		_ = to.Close()
-	}
-	relays.Go(func() {
-		for front, err := listener.Accept(); err == nil; front, err = listener.Accept() {
-			relays.Go(func() {
-				time.Sleep(delay)
-				if back, err := net.Dial("tcp", addr); assert.NoError(t, err) {
-					relays.Go(func() { forward(back, front) })
-					forward(front, back)
-				}
-			})
-		}
-	})
-	return listener.Addr().String()
 }

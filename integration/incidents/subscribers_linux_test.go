@@ -24,7 +24,7 @@ func TestSubscriberKeepsItsTLSConnectionUnlessItIsDead(t *testing.T) {
 	for _, kind := range []topology.Kind{topology.Single, topology.Sentinel, topology.Cluster} {
 		t.Run(string(kind), func(t *testing.T) {
 			d := deploy(t, kind, withTLS, redistest.Hang)
-			rdb, err := dial.NewClient(d.url(), dial.Defaults{Private: true, ReadTimeout: ackTimeout, StallTimeout: 5 * time.Second})
+			rdb, err := dial.NewClient(d.url(), dial.Defaults{Private: true, ReadTimeout: ackTimeout, StallTimeout: redistest.Never})
 			require.NoError(t, err)
 			defer func() { assert.NoError(t, rdb.Close()) }()
 			tasks := task.NewGroup()
@@ -55,10 +55,8 @@ func TestSubscriberKeepsItsTLSConnectionUnlessItIsDead(t *testing.T) {
 			require.Empty(t, first.Wake(), "a reconnect during the packet loss has woken the waiter")
 
 			incidents["dropped"](t, d)
-			start := time.Now()
 			hub.Doubt(false)
-			redistest.Receive(t, first.Wake(), "the reconnect")
-			require.Less(t, time.Since(start), ackTimeout, "a probe finds a dead connection sooner than a command does")
+			redistest.Receive(t, first.Wake(), "a reconnect without the stall timeout")
 		})
 	}
 }
