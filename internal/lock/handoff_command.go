@@ -71,7 +71,8 @@ func (e *entry) handOffByCommandLocked(now time.Time) *command {
 func (e *entry) onHandoffReplyLocked(now time.Time, c *command, reply script.Reply, res result) {
 	switch {
 	case reply.Err == nil && res.code == codeOK && reply.Resent && c.args.ToHolderID != "":
-		// A hook's retry of a transfer reports only what is left of the lease.
+		// A hook's retry of a transfer reports only what is left of the lease, so nobody enters.
+		markHeld(c.ops)
 	case reply.Err == nil && res.code == codeOK:
 		e.onHandoffConfirmedLocked(now, c, reply.SentAt, res)
 	case reply.Err == nil, script.IsWrongType(reply.Err): // the key is missing, or has another type
@@ -87,9 +88,7 @@ func (e *entry) onHandoffConfirmedLocked(now time.Time, c *command, sentAt time.
 		e.grantAcquiredLocked(now, w, sentAt, res)
 	}
 	if !e.isHeldLocked() {
-		for _, op := range c.ops {
-			op.wasHeld = true
-		}
+		markHeld(c.ops)
 		return
 	}
 	e.claim.handoffConfirmed(w.req.kind)
@@ -97,5 +96,12 @@ func (e *entry) onHandoffConfirmedLocked(now time.Time, c *command, sentAt time.
 	e.completeReleasesLocked(now, c.ops, true)
 	for l := range e.active.waiters.allLines() { // the hold may end before the sender decides again
 		e.failTriesLocked(now, l)
+	}
+}
+
+// markHeld records that Redis has confirmed the holds that ops release, whatever the following release finds.
+func markHeld(ops []*pendingOp) {
+	for _, op := range ops {
+		op.wasHeld = true
 	}
 }

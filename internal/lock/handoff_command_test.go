@@ -94,6 +94,14 @@ func TestPlainLockPassesWithOneCommand(t *testing.T) {
 			steps: []step{{"reply not-held", "acquire #3 w1 10s", "claim=none" + oneWaits, "loss logged; unlock a: ErrLost"}},
 		},
 		{
+			name:  "nobody enters after a hook's retry, which still confirms the previous hold",
+			given: passing,
+			steps: []step{
+				{"reply ok hook=retried", "release #2", releasingOne, ""},
+				{"reply not-held", "acquire #3 w1 10s", "claim=none" + oneWaits, "unlock a: ok"},
+			},
+		},
+		{
 			name:  "nobody enters after Close",
 			given: passing + "; close",
 			steps: []step{{"reply ok", "release #2", "claim=uncertain pending=[release]", ""}},

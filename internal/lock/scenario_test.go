@@ -38,7 +38,7 @@ import (
 //	watch a                  report the end of the hold's context from now on
 //	reply ok                 finish the command in flight; see scenarioReplies and scenarioErrors.
 //	                         The option ttl=<duration> defaults to the command's lease. The others are
-//	                         writer=waits, place=<place in the queue of clients>, subscribers=1|2, head=<ticket> and missing=<ticket>
+//	                         hook=retried, writer=waits, place=<place in the queue of clients>, subscribers=1|2, head=<ticket> and missing=<ticket>
 //	reply ok canceled=a      cancel a, and handle the reply before that call notices
 //	notify #1                notify the waiter with that ticket; notify name publishes on the lock's channel
 //	sleep 1s                 let time pass; the sender decides only at its end
@@ -283,6 +283,7 @@ func (r *scenarioRun) reply(name string, opts eventOptions) {
 
 	reply, isError := scenarioErrors[name]
 	reply.SentAt = r.sentAt
+	reply.Resent = reply.Resent || opts["hook"] == "retried"
 	var res result
 	if !isError {
 		require.Contains(r.t, scenarioReplies, name)
