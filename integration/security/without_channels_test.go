@@ -49,3 +49,39 @@ func TestUserWithoutChannelsIsServed(t *testing.T) {
 		}
 	}
 }
+
+// A pattern without a star covers a name's channel, but not the channels of its clients. In the queue, these clients would have
+// to poll although each release can notify them.
+func TestUserWithOnlyTheReleaseChannelIsNotified(t *testing.T) {
+	for row, channel := range map[string]string{
+		"Lock":               "redisson_lock__channel:{n}",
+		"RWLock":             "redisson_rwlock:{n}",
+		"Semaphore":          "redisson_sc:{n}",
+		"ExpirableSemaphore": "redisson_sc:{n}",
+	} {
+		t.Run(row, func(t *testing.T) {
+			t.Parallel()
+			srv := redistest.Start(t)
+			rdb := srv.Client(t)
+			require.NoError(t, rdb.ACLSetUser(t.Context(), "app", "on", ">pw", "~*", "+@all", "resetchannels", "&"+channel).Err())
+			f := &fleet{admin: open(t, srv.URL()), logs: make(map[*holdfast.Client]*logBuffer)}
+			for range 3 {
+				log := &logBuffer{}
+				f.logs[open(t, "redis://app:pw@"+srv.Addr(), log.option(), holdfast.WithPollFallback(redistest.Never))] = log
+			}
+			f.contend(t, queueUsers[row], func() bool {
+				for _, log := range f.logs {
+					if !strings.Contains(log.String(), "level=WARN") {
+						return false
+					}
+				}
+				return true
+			})
+			for _, log := range f.logs {
+				require.Contains(t, log.String(), queueWarning)
+				require.NotContains(t, log.String(), "PUBLISH is denied")
+				require.NotContains(t, log.String(), "SUBSCRIBE was refused")
+			}
+		})
+	}
+}

@@ -55,7 +55,7 @@
 //     it holds back know when.
 //   - Anything else, such as a deleted queue or a lost message: every client makes an attempt at its poll interval.
 //   - A client is refused SUBSCRIBE or PUBLISH. The queue still works, and the client finds its offers by polling (poller.go).
-//     Only the clients of a quota race without PUBLISH.
+//     The clients of a quota race without PUBLISH, as do clients whose ACL allows only the name's shared channel.
 //   - The queue is denied, or its slot is migrating. Clients listen on the shared channel and race.
 //
 // Package integration/simulation/liveness checks the resulting bounds over random workloads.

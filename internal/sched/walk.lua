@@ -7,11 +7,22 @@
 -- Writes   the queue      Publishes  on the channels of tickets
 -- Repeat   see queue.lua
 
--- publish_to returns the number of subscribers, or nil if Redis refuses the command.
+-- may_publish reports whether the ACL is known to allow a channel. Before Redis 7, a script can't find that out.
+local function may_publish(channel)
+  local is_known, is_allowed = pcall(redis.acl_check_cmd, 'PUBLISH', channel, '0')
+  return is_known and is_allowed
+end
+
+-- publish_to returns the number of subscribers, or nil if Redis refuses the command. The queue fails instead if the ACL allows
+-- only the name's shared channel: clients that race are then notified of each release, but queued clients would have to poll.
 local function publish_to(q, id)
-  local reply = redis.pcall('PUBLISH', q.channel .. ':holdfast:{' .. id .. '}', '0')
+  local channel = q.channel .. ':holdfast:{' .. id .. '}'
+  local reply = redis.pcall('PUBLISH', channel, '0')
   if type(reply) == 'number' then
     return reply
+  end
+  if may_publish(q.channel) and not may_publish(channel) then
+    error(reply)
   end
   q.is_unpublished = not is_temporary(reply.err)
   if q.needs_publish then
