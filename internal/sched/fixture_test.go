@@ -75,7 +75,7 @@ func inBubble(t *testing.T, test func(t *testing.T, f *fixture)) {
 		require.Empty(t, f.channels(), "subscriptions leaked")
 		require.Empty(t, f.listening)
 		require.Empty(t, f.followUps)
-		require.Empty(t, f.refusals.listeners)
+		require.Empty(t, f.refusals.followers)
 	})
 }
 

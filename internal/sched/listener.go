@@ -19,7 +19,6 @@ type Subscription interface {
 
 // Listener is a goroutine that subscribes to a channel, and wakes the waiter of its poller.
 type Listener struct {
-	poller    *Poller
 	channel   string
 	startAt   time.Time
 	stopped   chan struct{}
@@ -33,13 +32,13 @@ func (p *Poller) Listen(channel string) *Listener { return p.listenAt(channel, t
 // listenAt is Listen from some time on. onConfirmed, if not nil, is called at the confirmation, and its result at the end.
 func (p *Poller) listenAt(channel string, startAt time.Time, onConfirmed func() (onClosed func())) *Listener {
 	s := p.scheduler
-	l := &Listener{poller: p, channel: channel, startAt: startAt, stopped: make(chan struct{})}
+	l := &Listener{channel: channel, startAt: startAt, stopped: make(chan struct{})}
 	s.Go(func() {
 		if !l.awaitStart(s.Done) {
 			return
 		}
-		s.refusals.add(l)
-		defer s.refusals.remove(l)
+		unfollow := p.Follow(channel)
+		defer unfollow()
 		sub := s.Subscribe(channel)
 		defer sub.Close()
 		for ready := sub.Ready(); ; p.wake() {

@@ -39,7 +39,7 @@ type Poller struct {
 	wake      func()
 
 	// Guarded by the mutex of the scheduler's refusals.
-	refused   int // how many of its listeners have a refused channel
+	refused   int // how many of the channels that it follows are refused
 	place     Place
 	since     time.Time     // when it got to that place; zero until the next Arm
 	armedAt   time.Time     // zero unless the waiter sleeps
@@ -105,13 +105,25 @@ func (p *Poller) Restart() {
 	p.since = time.Time{}
 }
 
+// IsRefused reports whether a refusal makes the waiter poll.
+func (p *Poller) IsRefused() bool {
+	r := &p.scheduler.refusals
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return p.isRefusedLocked(time.Now())
+}
+
+func (p *Poller) isRefusedLocked(now time.Time) bool {
+	return p.refused > 0 || p.scheduler.refusals.affectsAllLocked(now)
+}
+
 // intervalLocked returns the time from Arm to the next poll. It is the poll interval or more if no extra poll is needed.
 func (p *Poller) intervalLocked(now time.Time) time.Duration {
 	interval := p.scheduler.Poll
 	if p.afterMiss > 0 {
 		interval = p.afterMiss
 	}
-	if p.refused > 0 || p.scheduler.refusals.affectsAllLocked(now) {
+	if p.isRefusedLocked(now) {
 		var waited time.Duration
 		if !p.since.IsZero() {
 			waited = p.armedAt.Sub(p.since)

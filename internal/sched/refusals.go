@@ -23,7 +23,7 @@ type refusals struct {
 	mu           sync.Mutex
 	channels     map[string]bool // those whose SUBSCRIBE was refused, until the hub confirms or drops them
 	publishUntil time.Time
-	listeners    map[string]map[*Listener]bool // by channel
+	followers    map[string]map[*follower]bool // by channel
 }
 
 func (r *refusals) affectsAllLocked(now time.Time) bool { return now.Before(r.publishUntil) }
@@ -47,9 +47,9 @@ func (s *Scheduler) SetRefused(channel string, isRefused bool) {
 		delete(r.channels, channel)
 	}
 	now := time.Now()
-	for l := range r.listeners[channel] {
-		l.poller.refused += change
-		l.poller.scheduleLocked(now)
+	for f := range r.followers[channel] {
+		f.poller.refused += change
+		f.poller.scheduleLocked(now)
 	}
 }
 
@@ -64,39 +64,51 @@ func (s *Scheduler) PublishRefused() {
 	if isKnown {
 		return
 	}
-	for _, listeners := range r.listeners {
-		for l := range listeners {
-			l.poller.scheduleLocked(now)
+	for _, followers := range r.followers {
+		for f := range followers {
+			f.poller.scheduleLocked(now)
 		}
 	}
 }
 
-// add makes the refusals concern the poller of l, until remove.
-func (r *refusals) add(l *Listener) {
+// A follower is one call of Follow.
+type follower struct {
+	poller  *Poller
+	channel string
+}
+
+// Follow makes a refusal of a channel, or of any PUBLISH, cause extra polls until unfollow is called. It doesn't subscribe.
+func (p *Poller) Follow(channel string) (unfollow func()) {
+	f := &follower{poller: p, channel: channel}
+	p.scheduler.refusals.add(f)
+	return func() { p.scheduler.refusals.remove(f) }
+}
+
+func (r *refusals) add(f *follower) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.listeners == nil {
-		r.listeners = make(map[string]map[*Listener]bool)
+	if r.followers == nil {
+		r.followers = make(map[string]map[*follower]bool)
 	}
-	if r.listeners[l.channel] == nil {
-		r.listeners[l.channel] = make(map[*Listener]bool)
+	if r.followers[f.channel] == nil {
+		r.followers[f.channel] = make(map[*follower]bool)
 	}
-	r.listeners[l.channel][l] = true
-	if r.channels[l.channel] {
-		l.poller.refused++
+	r.followers[f.channel][f] = true
+	if r.channels[f.channel] {
+		f.poller.refused++
 	}
-	l.poller.scheduleLocked(time.Now())
+	f.poller.scheduleLocked(time.Now())
 }
 
 // remove undoes add, and keeps a poll that is scheduled.
-func (r *refusals) remove(l *Listener) {
+func (r *refusals) remove(f *follower) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.listeners[l.channel], l)
-	if len(r.listeners[l.channel]) == 0 {
-		delete(r.listeners, l.channel)
+	delete(r.followers[f.channel], f)
+	if len(r.followers[f.channel]) == 0 {
+		delete(r.followers, f.channel)
 	}
-	if r.channels[l.channel] {
-		l.poller.refused--
+	if r.channels[f.channel] {
+		f.poller.refused--
 	}
 }

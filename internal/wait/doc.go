@@ -6,6 +6,7 @@
 // Redis decides each time.
 //
 // A caller of [Loop.Acquire] makes its own attempts. That suits a latch and Ensure, which admit all waiters or none.
+// Without channels, the callers of one name share their extra polls; see shared_poll.go.
 //
 // # Queues
 //

@@ -71,6 +71,8 @@ type Loop struct {
 	// OnUnset is called, under the mutex, for a call that is blocked because a semaphore's number of permits isn't set.
 	OnUnset func(name string, site hold.CallSite)
 
+	polls sharedPolls // of the callers of Acquire
+
 	// mu guards the queues and their waiters. Sender.Submit and the methods of Scheduler are called with it held.
 	mu     sync.Mutex
 	queues map[string][]*queue  // by Request.Key; one for each variant

@@ -68,20 +68,41 @@ func (l *Loop) Acquire(ctx context.Context, s Spec) error {
 	return c.retry()
 }
 
-// retry subscribes, and then alternates between sleeping and attempts.
+// retry subscribes, and waits after the first attempt.
 func (c *caller) retry() error {
 	watcher := c.loop.Watch(c.spec.Channel)
 	defer watcher.Close()
+	poll := c.loop.polls.join(c.loop.Scheduler, c.spec.Channel)
+	defer c.loop.polls.leave(poll)
+	err := c.alternate(watcher.wake, poll)
+	if err == nil {
+		poll.announceGrant()
+	}
+	return err
+}
+
+// alternate sleeps and makes attempts until the wait ends.
+func (c *caller) alternate(messages <-chan struct{}, poll *sharedPoll) error {
+	granted := poll.nextGrant()
 	for {
+		isSharedPoll := false
 		select {
-		case <-watcher.Next(c.err):
+		case <-messages:
+		case <-granted:
+		case <-poll.dueAfter(c.err):
+			isSharedPoll = true
 		case <-time.After(c.sleepTime()):
 		case <-c.timeout:
 			return c.finalTry()
 		case <-c.ctx.Done(): // the next attempt returns the error
 		case <-c.loop.Closed:
 		}
-		if done, err := c.attempt(); done {
+		granted = poll.nextGrant() // before the attempt, which may miss what another caller finds
+		done, err := c.attempt()
+		if isBusy := !done && c.err == nil; isBusy || isSharedPoll {
+			poll.arm()
+		}
+		if done {
 			return err
 		}
 	}
