@@ -71,5 +71,13 @@ func ParseStatus(text string) Status {
 		text = rest
 	}
 	const ms = time.Millisecond
-	return Status{Place(n[0]), arrival, time.Duration(n[1]) * ms, time.Duration(n[2]) * ms, time.Duration(n[3]) * ms, time.Duration(n[4]) * ms, isUnpublished}
+	return Status{
+		Place:         Place(n[0]),
+		Arrival:       arrival,
+		OfferEnds:     time.Duration(n[1]) * ms,
+		CheckIn:       time.Duration(n[2]) * ms,
+		ListenIn:      time.Duration(n[3]) * ms,
+		DueIn:         time.Duration(n[4]) * ms,
+		IsUnpublished: isUnpublished,
+	}
 }
