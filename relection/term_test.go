@@ -43,6 +43,7 @@ func TestLockOfTheSameNameIsNoLeader(t *testing.T) {
 	t.Parallel()
 	c := clienttest.Connect(t)
 	require.ErrorIs(t, c.Lock(t.Name()).Do(t.Context(), c.Election(t.Name()).IsLeader), holdfast.ErrNotLeader)
+	require.ErrorContains(t, c.Election(t.Name()).IsLeader(t.Context()), "function of Run")
 }
 
 func TestWatchReportsImmediatelyCanceledTerm(t *testing.T) {

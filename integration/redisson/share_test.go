@@ -44,11 +44,17 @@ func contestedLock(of func(*holdfast.Client, string) holdfast.Locker) contested 
 	}}
 }
 
-// contestedKinds has the kinds for which holdfast queues its clients, by Redisson's name.
+// contestedKinds has the kinds for which holdfast queues its clients, by Redisson's name. A variant of the Go call follows a plus.
 var contestedKinds = map[string]contested{
 	"Lock":       contestedLock(func(c *holdfast.Client, n string) holdfast.Locker { return c.Lock(n) }),
 	"FencedLock": contestedLock(func(c *holdfast.Client, n string) holdfast.Locker { return c.FencedLock(n) }),
 	"WriteLock":  contestedLock(func(c *holdfast.Client, n string) holdfast.Locker { return c.RWLock(n).Write() }),
+	"Lock+Lease": {javaPair("lock", "unlock"), func(ctx context.Context, c *holdfast.Client, name string, work func()) error {
+		return c.Lock(name).Do(ctx, func(context.Context) error { work(); return nil }, holdfast.Lease(redistest.Never))
+	}},
+	"Lock+owner": {javaPair("lock", "unlock"), func(ctx context.Context, c *holdfast.Client, name string, work func()) error {
+		return c.Lock(name).Do(holdfast.WithOwner(ctx), func(context.Context) error { work(); return nil })
+	}},
 	"Semaphore": {javaPair("acquire", "release"), func(ctx context.Context, c *holdfast.Client, name string, work func()) error {
 		if err := c.Semaphore(name).Acquire(ctx, 1); err != nil {
 			return err
@@ -105,6 +111,7 @@ func BenchmarkShareOfJava(b *testing.B) {
 
 // javaTurns has all callers take turns until enough is true, and returns how many the JVM got.
 func javaTurns(t testing.TB, j *redisson.JVM, kind string, k contested, rivals, callers int, enough func(all, java int64) bool) int64 {
+	kind, _, _ = strings.Cut(kind, "+")
 	first := j.Owner(t, "0").Object(kind, t.Name())
 	if strings.HasSuffix(kind, "Semaphore") {
 		first.Call("trySetPermits", 1).OK()
