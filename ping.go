@@ -61,7 +61,7 @@ func (c *Client) Ping(ctx context.Context) error {
 //   - replicas: whether enough of them acknowledge, and whether locks wait for them.
 //   - pubsub: whether a test message arrives.
 //   - round-trip: warns above a thirtieth of the command timeout or 300 ms, and fails from the read timeout or half of the
-//     command timeout, by default from 1.5 s, also with TLS; see [timeouts].
+//     command timeout, with Open's defaults from 1.5 s, also with TLS; see [timeouts].
 //     Redis counts as hung after 2.5 s, or a longer read timeout.
 //
 // Grant INFO and CONFIG GET, or some checks are skipped or less exact. A failed check is not an error of Diagnose. Its
