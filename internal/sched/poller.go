@@ -105,6 +105,15 @@ func (p *Poller) Restart() {
 	p.since = time.Time{}
 }
 
+// Hasten makes the wait count from now, also for the poll that is armed. That can only bring the poll forward.
+func (p *Poller) Hasten() {
+	r := &p.scheduler.refusals
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	p.since = time.Now()
+	p.scheduleLocked(p.since)
+}
+
 // IsRefused reports whether a refusal makes the waiter poll.
 func (p *Poller) IsRefused() bool {
 	r := &p.scheduler.refusals

@@ -37,14 +37,14 @@ func (ps *sharedPolls) join(s *sched.Scheduler, channel string) *sharedPoll {
 		p = &sharedPoll{channel: channel, due: make(chan struct{}, 1), granted: make(chan struct{})}
 		p.poller = s.NewPoller(func() { task.Wake(p.due) })
 		p.unfollow = p.poller.Follow(channel)
+		p.arm()
 		if ps.byChannel == nil {
 			ps.byChannel = make(map[string]*sharedPoll)
 		}
 		ps.byChannel[channel] = p
 	}
 	p.callers++
-	p.poller.Restart() // the interval follows the shortest wait
-	p.arm()
+	p.poller.Hasten() // the interval follows the shortest wait
 	return p
 }
 

@@ -95,6 +95,16 @@ func TestSharedPollFollowsTheNewestCaller(t *testing.T) {
 	})
 }
 
+// A latch that was set again is open only for its earlier callers, so a new caller's attempt says nothing about them.
+func TestNewCallerDoesNotDelayTheSharedPoll(t *testing.T) {
+	playSharers(t, true, func(t *testing.T, s *sharers) {
+		first := s.await(t.Context(), nil)
+		time.Sleep(60 * time.Millisecond)
+		s.await(t.Context(), nil)
+		s.requireLate(t, first, 40*time.Millisecond)
+	})
+}
+
 func TestGrantWakesNoOtherCallerWithoutARefusal(t *testing.T) {
 	playSharers(t, false, func(t *testing.T, s *sharers) {
 		first := s.await(t.Context(), nil)
