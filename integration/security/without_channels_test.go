@@ -71,7 +71,7 @@ func TestUserWithOnlyTheReleaseChannelIsNotified(t *testing.T) {
 			}
 			f.contend(t, queueUsers[row], func() bool {
 				for _, log := range f.logs {
-					if !strings.Contains(log.String(), "level=WARN") {
+					if !strings.Contains(log.String(), " is denied") { // the queue, or PUBLISH
 						return false
 					}
 				}
