@@ -55,7 +55,7 @@ const deniedLogInterval = 30 * time.Second
 // proclaimGrace limits how long stepping down waits for the announcement of the term's start.
 const proclaimGrace = 500 * time.Millisecond
 
-// Run calls lead whenever this client is elected. lead must block while it leads, because the client steps down when lead
+// Run calls lead whenever this client is elected, and lead must block while it leads. The client steps down when lead
 // returns. Run blocks, and campaigns until ctx is canceled. The context of lead is canceled with ctx or, if the term is
 // lost, before anyone else can lead.
 //

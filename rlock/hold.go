@@ -97,7 +97,7 @@ func (h *Hold) Unlock(ctx context.Context) error { return h.state().Unlock(ctx) 
 // Extend makes the lease last at least d from now, and waits for Redis to confirm it. It never
 // shortens a lease. The next holder doesn't inherit the extension.
 //
-// With TLS, a command that gets no reply may be retried only after 5 s. So call Extend while well over 5 s remain, or
+// With TLS, the call can fail before its command is retried after 5 s. So call Extend while well over 5 s remain, or
 // let the client renew.
 //
 // The extension of an exclusive lock's re-entry stays in Redis after that re-entry is released,
