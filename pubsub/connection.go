@@ -177,12 +177,22 @@ func (l *link) read(ps *redis.PubSub) error {
 			return err
 		}
 		if rejected := l.receive(msg, err); rejected != "" {
-			ctx := repeat.Once("")
-			if script.Temporary(transport.WrapError(err)) { // no fault of the set-up
-				ctx = context.Background()
-			}
-			l.hub.log.WarnContext(ctx, "holdfast: waiting without notifications: SUBSCRIBE was refused", "channel", rejected, "cause", transport.Redact(err))
+			l.hub.logRejection(rejected, err)
 		}
+	}
+}
+
+// logRejection logs at most one lasting and one temporary rejection per rejectedBackoff. Without channels, every wait causes one.
+func (h *Hub) logRejection(channel string, err error) {
+	const message = "holdfast: waiting without notifications: SUBSCRIBE was refused"
+	ctx := repeat.Once("")
+	class := "lasting"
+	if script.Temporary(transport.WrapError(err)) { // no fault of the set-up
+		ctx = context.Background()
+		class = "temporary"
+	}
+	if _, isDue := h.repeats.Admit(message, class, rejectedBackoff); isDue {
+		h.log.WarnContext(ctx, message, "channel", channel, "cause", transport.Redact(err))
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/repeat"
 	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/transport"
@@ -30,6 +31,7 @@ type Hub struct {
 	sharded  func(context.Context) (bool, error)
 	tasks    Tasks
 	log      *slog.Logger
+	repeats  repeat.Limit
 	refusals sched.RefusalSink // nil unless it is the hub of a holdfast.Client
 
 	// routeBackoff delays a channel that has failed before it is routed again. Its jitter is drawn once, so that the

@@ -231,8 +231,13 @@ func TestRejectedChannelsDontAffectOthers(t *testing.T) {
 	for _, s := range append(good, first) {
 		b.await(s.Ready(), "confirmation of a channel that is allowed")
 	}
-	redistest.Eventually(t, func() bool { return b.log.count(refusedText) >= len(bad) }, "a rejection wasn't logged")
+	redistest.Eventually(t, func() bool { return b.log.count(refusedText) > 0 }, "no rejection was logged")
 	for _, s := range bad {
+		redistest.Eventually(t, func() bool {
+			s.hub.mu.Lock()
+			defer s.hub.mu.Unlock()
+			return s.topic.isRefused
+		}, "a channel wasn't refused")
 		require.False(t, has(s.Ready()))
 	}
 	for i, s := range good {

@@ -297,6 +297,20 @@ func TestRejectedChannelsAreRetried(t *testing.T) {
 	})
 }
 
+func TestRejectionsOfManyWaitsAreLoggedOncePerBackoff(t *testing.T) {
+	t.Parallel()
+	playHub(t, func(h *hub) {
+		h.proxy.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe"), Do: noPermission})
+		for range 15 {
+			s := h.Subscribe(watchedName)
+			time.Sleep(rejectedBackoff / 20)
+			s.Close()
+			time.Sleep(rejectedBackoff / 20)
+		}
+		require.Equal(h, 2, strings.Count(h.log.String(), "SUBSCRIBE was refused"))
+	})
+}
+
 // A session has nothing to send while its channels wait for a retry.
 func TestStopEndsASessionWithoutCommands(t *testing.T) {
 	t.Parallel()
