@@ -85,13 +85,14 @@ func (c *caller) retry() error {
 func (c *caller) alternate(messages <-chan struct{}, poll *sharedPoll) error {
 	granted := poll.nextGrant()
 	for {
-		isSharedPoll := false
+		isPoll := false
 		select {
 		case <-messages:
 		case <-granted:
 		case <-poll.dueAfter(c.err):
-			isSharedPoll = true
+			isPoll = true
 		case <-time.After(c.sleepTime()):
+			isPoll = c.err == nil // else it is a retry
 		case <-c.timeout:
 			return c.finalTry()
 		case <-c.ctx.Done(): // the next attempt returns the error
@@ -99,7 +100,7 @@ func (c *caller) alternate(messages <-chan struct{}, poll *sharedPoll) error {
 		}
 		granted = poll.nextGrant() // before the attempt, which may miss what another caller finds
 		done, err := c.attempt()
-		if isBusy := !done && c.err == nil; isBusy || isSharedPoll {
+		if isPoll {
 			poll.arm()
 		}
 		if done {

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
-// sharers is the callers of one name, whose subscriptions are never confirmed.
+// sharers is the callers of one name. By default their subscriptions are never confirmed.
 type sharers struct {
 	*fixture
 	calls    sync.WaitGroup
@@ -97,7 +97,9 @@ func TestSharedPollFollowsTheNewestCaller(t *testing.T) {
 
 // A latch that was set again is open only for its earlier callers, so a new caller's attempt says nothing about them.
 func TestNewCallerDoesNotDelayTheSharedPoll(t *testing.T) {
-	playSharers(t, true, func(t *testing.T, s *sharers) {
+	playSharers(t, false, func(t *testing.T, s *sharers) {
+		s.unconfirmed = false // each confirmation causes another attempt
+		s.Scheduler.PublishRefused()
 		first := s.await(t.Context(), nil)
 		time.Sleep(60 * time.Millisecond)
 		s.await(t.Context(), nil)
