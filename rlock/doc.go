@@ -56,7 +56,7 @@
 //
 //	                        within a time slice   otherwise
 //	Lock, SpinLock          less than one         up to two
-//	Lock, Lease or owner    one, if it passes     two
+//	Lock with Lease/owner   one, if it passes     two
 //	write lock              one, in a backlog     two or three, and the read phase
 //	FencedLock              one                   two
 //	FairLock                                      two

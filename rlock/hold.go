@@ -97,8 +97,8 @@ func (h *Hold) Unlock(ctx context.Context) error { return h.state().Unlock(ctx) 
 // Extend makes the lease last at least d from now, and waits for Redis to confirm it. It never
 // shortens a lease. The next holder doesn't inherit the extension.
 //
-// With TLS, the call can fail before its command is retried after 5 s. So call Extend while well over 5 s remain, or
-// let the client renew.
+// With TLS, a command that gets no reply may be retried only after 5 s, and the call can fail before that. So call Extend
+// while well over 5 s remain, or let the client renew.
 //
 // The extension of an exclusive lock's re-entry stays in Redis after that re-entry is released,
 // because the holds that enclose it are the same holder there. But an enclosing hold with a fixed

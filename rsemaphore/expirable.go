@@ -120,8 +120,8 @@ func (e *Expirable) Acquired(ctx context.Context) (int64, error) {
 // fixed lease, that client's context still ends with its own lease, and its Shutdown leaves the extended permit, unless
 // that client has itself extended it at least as far.
 //
-// With TLS, the call can fail before its command is retried after 5 s. So call Extend while well over 5 s remain, or
-// let the client renew.
+// With TLS, a command that gets no reply may be retried only after 5 s, and the call can fail before that. So call Extend
+// while well over 5 s remain, or let the client renew.
 //
 // Errors:
 //   - ErrNotHeld: the permit is unknown or has expired. If id is malformed, the error also matches ErrInvalid.
