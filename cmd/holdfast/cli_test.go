@@ -80,7 +80,7 @@ func TestHelpAndVersion(t *testing.T) {
 	for args, want := range map[string]string{
 		"--help":         "Commands:",
 		"help":           "Commands:",
-		"help unlock":    "1 if it was free",
+		"help unlock":    "1 if nothing was released",
 		"run --help":     "Usage: holdfast run [flags] NAME [flags] -- COMMAND [ARG ...]\n\nRun a command",
 		"--version":      "holdfast (devel), library",
 		"ls --version":   "holdfast (devel), library",
@@ -89,7 +89,7 @@ func TestHelpAndVersion(t *testing.T) {
 		"ls --help":      "Exit code",
 		"inspect --help": "Exit code",
 		"watch --help":   "Ctrl-C",
-		"unlock --help":  "1 if it was free",
+		"unlock --help":  "1 if nothing was released",
 		"version":        "holdfast (devel), library",
 	} {
 		code, stdout, stderr := inProcess(env, strings.Fields(args)...)
