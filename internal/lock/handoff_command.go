@@ -32,7 +32,9 @@ func (e *entry) commandMayPassLocked(now time.Time, w *waiter) bool {
 	isInBacklog := now.Sub(w.req.start) > e.claim.slice
 	switch e.handoffMethodLocked(now, &w.req) {
 	case handoffByTransfer:
-		return e.claim.handoffs < earlyHandoffs || (isInBacklog && w.req.scope.Owner == nil)
+		// A caller that was passed over would probably miss its deadline, while another client could use the lock.
+		mayPassEarly := e.claim.handoffs < earlyHandoffs && !w.IsPassedOver()
+		return mayPassEarly || (isInBacklog && w.req.scope.Owner == nil)
 	case handoffByUpdate:
 		isLastWriter := w.line.ticket != nil && w.line.blocking <= 1 // it needs an acquire, which removes the ticket
 		// Without a backlog, writers must not overtake a reader that arrived before them.

@@ -172,6 +172,18 @@ func TestFourthHandoffNeedsABacklogWithoutAnOwner(t *testing.T) {
 	})
 }
 
+// Such a caller would miss its deadline, while callers of other clients could use the lock.
+func TestNoEarlyHandoffToACallerWhoseDeadlineIsNear(t *testing.T) {
+	// The hold takes 4 ms, so the next caller needs 8 ms.
+	next := func(options string) string { return queueOf("lease=10s", options) + "; sleep 4ms" }
+	released := []step{{"unlock a", "release #1", releasingOne, ""}}
+	runScenarios(t, []scenario{
+		{"a fixed lease", next("lease=10s deadline=5ms"), released},
+		{"an owner", next("owner=b deadline=5ms"), released},
+		{"enough time", next("lease=10s deadline=13ms"), []step{{"unlock a", "handoff #1 to=#2 w1 10s", passingToOne, ""}}},
+	})
+}
+
 // A failover may have lost only the handoff. Redis then has the previous holder ID, which would block the name for its lease.
 func TestLossAfterAHandoffIsFollowedByARelease(t *testing.T) {
 	runScenarios(t, []scenario{{
