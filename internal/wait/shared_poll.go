@@ -11,6 +11,9 @@ import (
 // A sharedPoll schedules the extra polls of all callers of Loop.Acquire on one channel. If each caller polled, one name could use
 // the client's whole budget, and Ensure would call load that often. Instead one caller makes each poll, and a grant wakes the
 // other callers, as the missing message would.
+//
+// The poll goes to the caller that has slept longest, because a channel serves its receivers in order. A latch that was set
+// again relies on that, because only its earlier callers find it open.
 type sharedPoll struct {
 	channel  string
 	poller   *sched.Poller

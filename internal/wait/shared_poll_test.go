@@ -102,7 +102,11 @@ func TestNewCallerDoesNotDelayTheSharedPoll(t *testing.T) {
 		s.Scheduler.PublishRefused()
 		first := s.await(t.Context(), nil)
 		time.Sleep(60 * time.Millisecond)
-		s.await(t.Context(), nil)
+		staysBusy := func(context.Context, time.Time) (Outcome, error) { return Outcome{TTL: -1}, nil }
+		s.calls.Go(func() {
+			assert.ErrorIs(t, s.Acquire(t.Context(), Spec{Channel: "channel", Blocking: true, Try: staysBusy}), errs.ErrClosed)
+		})
+		synctest.Wait()
 		s.requireLate(t, first, 40*time.Millisecond)
 	})
 }
