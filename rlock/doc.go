@@ -54,14 +54,14 @@
 //
 // When callers queue for one name, each takes its hold time plus about this many round trips:
 //
-//	                        within a time slice   otherwise
-//	Lock, SpinLock          less than one         up to two
-//	Lock with Lease/owner   one, if it passes     two
-//	write lock              one, in a backlog     two or three, and the read phase
-//	FencedLock              one                   two
-//	FairLock                                      two
-//	MultiLock               as its members        two or three
-//	QuorumLock                                    two or three
+//	                           within a time slice   otherwise
+//	Lock, SpinLock             less than one         up to two
+//	Lock with Lease or owner   one, if it passes     two
+//	write lock                 one, in a backlog     two or three, and the read phase
+//	FencedLock                 one                   two
+//	FairLock                                         two
+//	MultiLock                  as its members        two or three
+//	QuorumLock                                       two or three
 //
 // The right column also applies:
 //

@@ -24,7 +24,7 @@ Make sure that the holder is dead first. A live holder notices only within a thi
 
 If your ACL permissions allow releasing the lock but not inspecting it, the removed holders are not printed, and a fair lock's waiters notice the release only by polling.
 
-Exit codes: 0 if the lock was released; 1 if nothing was released, because it was free or its holder changed meanwhile; 64 for a usage error, or if NAME is not a lock (nothing is changed); 69 if Redis did not reply; 77 if ` + deniedHelp + `.
+Exit codes: 0 if the lock was released; 1 if nothing was released, because the lock was free or its holder changed meanwhile; 64 for a usage error, or if NAME is not a lock (nothing is changed); 69 if Redis did not reply; 77 if ` + deniedHelp + `.
 
 Example:
 
