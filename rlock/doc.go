@@ -32,8 +32,8 @@
 // follow these rules, which may change between releases:
 //
 //   - Clients take turns, however many callers each has. Each client serves its own callers in order.
-//   - In the last quarter of its context's time, a caller may be passed over while others wait, also by a FairLock. So
-//     choose a deadline of at least 4 × (hold time + 3 round trips), or use [Wait] and a context without a deadline.
+//   - In the last quarter of its context's time, a caller may be passed over for callers of any client, also by a FairLock.
+//     So choose a deadline of at least 4 × (hold time + 3 round trips), or use [Wait] and a context without a deadline.
 //   - A call that doesn't wait can overtake the waiters of other clients.
 //   - Spin locks and Redisson ignore the queue, so the waiters of a spin lock can starve.
 //   - The queue takes a watcher, such as holdfast watch, for a Redisson waiter, and briefly leaves the lock free for

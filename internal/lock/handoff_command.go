@@ -29,18 +29,20 @@ func (e *entry) commandMayPassLocked(now time.Time, w *waiter) bool {
 	if !hasSlice || e.svc.Runner.WaitsForReplicas || task.IsClosed(w.req.callerDone) {
 		return false
 	}
-	isInBacklog := now.Sub(w.req.start) > e.claim.slice
 	switch e.handoffMethodLocked(now, &w.req) {
 	case handoffByTransfer:
-		// A caller that was passed over would probably miss its deadline, while another client could use the lock.
-		mayPassEarly := e.claim.handoffs < earlyHandoffs && !w.IsPassedOver()
-		return mayPassEarly || (isInBacklog && w.req.scope.Owner == nil)
+		return e.claim.handoffs < earlyHandoffs || e.isInBacklogLocked(now, w)
 	case handoffByUpdate:
 		isLastWriter := w.line.ticket != nil && w.line.blocking <= 1 // it needs an acquire, which removes the ticket
 		// Without a backlog, writers must not overtake a reader that arrived before them.
-		return isInBacklog && !isLastWriter
+		return e.isInBacklogLocked(now, w) && !isLastWriter
 	}
 	return false
+}
+
+// isInBacklogLocked reports whether w has no explicit owner, and has waited longer than a slice.
+func (e *entry) isInBacklogLocked(now time.Time, w *waiter) bool {
+	return w.req.scope.Owner == nil && now.Sub(w.req.start) > e.claim.slice
 }
 
 // handOffByCommandLocked makes a command that confirms the pending releases and stores the next hold, or returns nil. It isn't
@@ -50,6 +52,11 @@ func (e *entry) handOffByCommandLocked(now time.Time) *command {
 	// two round trips instead of one. A waiter that has the time for this spare round trip therefore goes first.
 	w := e.successorLocked(now, func() time.Duration { return e.needBeforeAcquireLocked() + e.svc.Runner.RoundTrip() })
 	if w == nil || !e.commandMayPassLocked(now, w) {
+		return nil
+	}
+	// Even the best successor would probably miss its deadline, while another client could use the lock. The reply doesn't
+	// repeat this check, which would waste a confirmed handoff.
+	if w.IsPassedOver() && !e.isInBacklogLocked(now, w) {
 		return nil
 	}
 	req := &w.req

@@ -181,6 +181,11 @@ func TestNoEarlyHandoffToACallerWhoseDeadlineIsNear(t *testing.T) {
 		{"a fixed lease", next("lease=10s deadline=5ms"), released},
 		{"an owner", next("owner=b deadline=5ms"), released},
 		{"enough time", next("lease=10s deadline=13ms"), []step{{"unlock a", "handoff #1 to=#2 w1 10s", passingToOne, ""}}},
+		{
+			name:  "a confirmed handoff isn't wasted if the deadline has come near meanwhile",
+			given: next("lease=10s deadline=8ms") + "; unlock a; sleep 3ms",
+			steps: []step{{"reply ok", "", heldByOne, "lock b: ok; unlock a: ok"}},
+		},
 	})
 }
 
