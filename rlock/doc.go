@@ -43,9 +43,9 @@
 //
 // A client's turn lasts for a time slice of 20 round trips, between 10 and 200 ms. In that time the client passes the lock
 // among its callers without releasing it in Redis. A plain lock with [Lease] or an explicit owner passes up to three times
-// in a slice. After that, and always for a write lock, it passes only in a backlog: to a caller without an owner that has waited
-// longer than a slice. The waiting clients share 300 ms for all this: a client that joined the queue in tenth place passes
-// such a lock for at most 30 ms.
+// in a slice, to callers that weren't passed over. Otherwise, and always for a write lock, it passes only in a backlog: to a caller
+// without an owner that has waited longer than a slice. The waiting clients share 300 ms for all this: a client that joined the
+// queue in tenth place passes such a lock for at most 30 ms.
 //
 // The price is that other callers wait for up to four holds, or for a slice and its last hold, for each client ahead of them. So
 // on a saturated name, short waits fail more often, and a [MultiLock] waits longer.

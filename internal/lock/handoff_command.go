@@ -54,8 +54,8 @@ func (e *entry) handOffByCommandLocked(now time.Time) *command {
 	if w == nil || !e.commandMayPassLocked(now, w) {
 		return nil
 	}
-	// Even the best successor would probably miss its deadline, while another client could use the lock. The reply doesn't
-	// repeat this check, which would waste a confirmed handoff.
+	// An early handoff requires that time: the successor's Unlock could miss its deadline, while another client could use the
+	// lock. The reply doesn't repeat this check, which would waste a confirmed handoff.
 	if w.IsPassedOver() && !e.isInBacklogLocked(now, w) {
 		return nil
 	}

@@ -174,7 +174,7 @@ func TestFourthHandoffNeedsABacklogWithoutAnOwner(t *testing.T) {
 
 // Such a caller would miss its deadline, while callers of other clients could use the lock.
 func TestNoEarlyHandoffToACallerWhoseDeadlineIsNear(t *testing.T) {
-	// The hold takes 4 ms, so the next caller needs 8 ms.
+	// The hold takes 4 ms. A deadline is near in the last quarter of the caller's time.
 	next := func(options string) string { return queueOf("lease=10s", options) + "; sleep 4ms" }
 	released := []step{{"unlock a", "release #1", releasingOne, ""}}
 	runScenarios(t, []scenario{
@@ -182,7 +182,12 @@ func TestNoEarlyHandoffToACallerWhoseDeadlineIsNear(t *testing.T) {
 		{"an owner", next("owner=b deadline=5ms"), released},
 		{"enough time", next("lease=10s deadline=13ms"), []step{{"unlock a", "handoff #1 to=#2 w1 10s", passingToOne, ""}}},
 		{
-			name:  "a confirmed handoff isn't wasted if the deadline has come near meanwhile",
+			name:  "a backlog is served all the same",
+			given: backlogOf("lease=10s", "lease=10s deadline=16ms") + "; sleep 4ms",
+			steps: []step{{"unlock a", "handoff #1 to=#2 w1 10s", passingToOne, ""}},
+		},
+		{
+			name:  "a confirmed early handoff isn't wasted if the deadline has come near meanwhile",
 			given: next("lease=10s deadline=8ms") + "; unlock a; sleep 3ms",
 			steps: []step{{"reply ok", "", heldByOne, "lock b: ok; unlock a: ok"}},
 		},
@@ -241,6 +246,11 @@ func TestWriteLockPassesWithOneCommand(t *testing.T) {
 	)
 	writers := backlog("kind=write")
 	runScenarios(t, []scenario{
+		{
+			name:  "also if all deadlines are near",
+			given: backlog("kind=write deadline=16ms") + "; sleep 4ms",
+			steps: []step{{"unlock a", "handoff #2 w1 30s", passing, ""}},
+		},
 		{
 			name:  "the ticket and its heartbeat stay",
 			given: writers + "; sleep 5ms",
