@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks that the working tree, with its uncommitted changes, is compatible with the releases.
+# Checks that the working tree, with its uncommitted changes, is compatible with the releases in scripts/releases.sh.
 # Continues after a failure, so that one run reports all of them. Needs git, Go and a Redis server.
 #
 #   the last release   its Go API, command flags and JSON fields still exist,
@@ -14,21 +14,7 @@
 #   VERBOSE=1               print the shares of turns
 set -euo pipefail
 
-# Oldest first: the last release of each storage format. Full hashes, so that they can be fetched.
-releases=(
-  9a3b61f5684640434cc1888b9d2939a2b45095fa
-  f454777ca136fe82e95c5c15b5ab2f06fe5e0882
-  bdda5fd5cf384eafb3f924fdf993d91212b6c32d
-  67c073e044420f976af76990b32c4ba50148439a
-  c9a80e6e54d6048a6a0b7b926c97395b3f482bde
-  d2e41a756e50a0c19b23da85b377ffba598ca250
-  ccab88759300e03c5c1cd6ecd64fbb984097d48a
-  8b24ce36dbcb526c26d7aeb16351112aabe920e0
-  ed66b60f8822ff0d4b2b8c18f5425dc8cd8d95af
-  dfcf9d1d39361f67ac2577bb5f595b5c9d0c912d
-  6dead38a5c874d33a5b89017dce02d76b2edd96f
-  63fd9dd569cbfac5b3e66db0f486faaf6e6e3566
-)
+source "$(dirname "${BASH_SOURCE[0]}")/releases.sh"
 case $* in
   '') ;;
   --last) releases=("${releases[${#releases[@]} - 1]}") ;;
@@ -86,16 +72,6 @@ check() {
   local rc=$?
   set -e
   [ "$rc" = 0 ] || failed+=("[$*]")
-}
-
-# unpack puts the files of a commit into a directory named by its short hash.
-unpack() {
-  if ! git -C "$root" cat-file -e "$1^{commit}" 2>/dev/null && ! git -C "$root" fetch -q origin "$1"; then
-    echo "missing: commit $1. Use a clone with the full history (git fetch --unshallow)" >&2
-    return 1
-  fi
-  mkdir "${1:0:7}"
-  git -C "$root" archive "$1" | tar x -C "${1:0:7}"
 }
 
 # share_dependencies raises a release's dependencies to the versions of this tree. Both then
@@ -214,17 +190,13 @@ mixed() {
   return "$rc"
 }
 
-# fleet runs clients of a release and of this tree in one process, in fake time. For that the release's library gets
-# the module path "release".
+# fleet runs clients of a release and of this tree in one process, in fake time.
 fleet() {
   local dir=$tmp/$1.fleet
   cp -r "$1" "$dir"
   cd "$dir"
-  find . -name '*.go' -exec sed -i.bak 's|"github.com/holdfast-go/holdfast|"release|' {} +
-  head -n 1 "$root/go.work" | sed '1i\
-module release' >go.mod
-  sed -E "s#(^[[:space:]]|=> )\.#\1$root/.#" "$root/go.work" >go.work
-  go work use .
+  rename_module . release
+  write_workspace .
   cp -r "$root/test/compat/testdata/fleet" .
   go test -race=false -count=1 ./fleet -release "$1" ${VERBOSE:+-v}
 }
@@ -232,7 +204,7 @@ module release' >go.mod
 cd "$tmp"
 echo "--- build"
 for release in "${releases[@]}"; do
-  unpack "$release"
+  unpack "$release" "${release:0:7}"
   share_dependencies "${release:0:7}"
 done
 builds=()

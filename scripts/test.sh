@@ -165,8 +165,8 @@ echo "build and test with the race detector"
 # go test starts packages in the order of its arguments.
 longest='/(primitives|integration/(topologies|simulation))$'
 long='/(examples|cmd/holdfast|integration/(redisson|failovers))$'
-# These are too slow with the race detector, so a pattern doesn't select them. See the parts load and liveness of make verify.
-for slow in simulation/load simulation/liveness; do
+# These are too slow with the race detector, so a pattern doesn't select them. Each is a part of make verify.
+for slow in simulation/load simulation/liveness simulation/compare; do
   if [[ $PKGS != *$slow* ]]; then
     all=$(grep -v "/$slow\$" <<<"$all")
   fi

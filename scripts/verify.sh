@@ -7,7 +7,9 @@
 #
 #   LONG           1 runs the long form of each part that has one: the functions long_… below
 #   SEED, KIND     replay one history or workload of the parts histories and liveness; KIND alone selects a primitive
-#   RUN            selects tests of the part redisson, and of TestLoad in the part load, such as fair/overload
+#   RUN            selects tests of the part redisson, and of TestLoad in the part load, such as fair/overload; in the
+#                  part compare, it selects loads
+#   RELEASE        the commit with which the part compare compares this tree (the last release)
 #   FAULTS         selects planted bugs of the part faults
 #   LARGE_FLEETS   true runs the fleet tests of the part load with up to 500 clients
 #   SOAK, NAMES    the duration of a soak, and the number of names of each kind
@@ -16,7 +18,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 parts=(lint test failovers topologies integration redisson compat install newest examples
-  histories race liveness load faults outages incidents containers chaos soak stack bench)
+  histories race liveness load compare faults outages incidents containers chaos soak stack bench)
 
 part_lint() { step "lint" scripts/lint.sh; }
 
@@ -103,6 +105,11 @@ part_load() {
 }
 
 long_load() { LARGE_FLEETS=true part_load; }
+
+part_compare() {
+  step "compare" scripts/compare.sh ${RELEASE:+"$RELEASE"}
+  step "its other tests" "${simulate[@]}" ./integration/simulation/compare -skip '^TestNoLoadIsWorse$'
+}
 
 # shellcheck disable=SC2086 # FAULTS is a list of names
 part_faults() { step "faults" scripts/faults.sh ${FAULTS:-}; }

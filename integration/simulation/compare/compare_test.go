@@ -1,0 +1,87 @@
+package compare
+
+import (
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"testing"
+	"text/tabwriter"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/integration/simulation/server"
+)
+
+var (
+	beforeFlag = flag.String("before", "this tree", "the hash of the first version; it selects the accepted prices")
+	afterFlag  = flag.String("after", "this tree", "the hash of the second version")
+	firstFlag  = flag.Uint64("first", 1, "the seed of each load's first run")
+	runsFlag   = flag.Int("runs", 1, "the least number of runs of each load")
+)
+
+func TestMain(m *testing.M) {
+	bubble.SilenceLogs()
+	server.AcceptLuaNumbers = true // early releases send them
+	m.Run()
+}
+
+// compare plays l with both versions, and returns a row for each group.
+func compare(t *testing.T, l load) []row {
+	var rows []row
+	for _, g := range l.groups() {
+		rows = append(rows, row{release: *beforeFlag, load: l, role: g.role})
+	}
+	for runs := 0; runs < *runsFlag || slices.ContainsFunc(rows, row.needsMoreRuns); runs++ {
+		seed := *firstFlag + uint64(runs)
+		before := play(t, l, versionBefore, seed)
+		after := play(t, l, versionAfter, seed)
+		for i := range rows {
+			r := &rows[i]
+			r.before = append(r.before, before[r.role])
+			r.after = append(r.after, after[r.role])
+		}
+	}
+	return rows
+}
+
+func TestNoLoadIsWorse(t *testing.T) {
+	table := make([][]row, len(loads))
+	t.Cleanup(func() { // after the subtests
+		rows := slices.Concat(table...)
+		assert.NotEmpty(t, rows, "no load was compared")
+		assert.NoError(t, printTable(os.Stdout, rows))
+	})
+	for i, l := range loads {
+		t.Run(l.String(), func(t *testing.T) {
+			t.Parallel()
+			table[i] = compare(t, l)
+			for _, r := range table[i] {
+				if result, reason := r.judge(); result == worse {
+					t.Errorf("%s: %s", r.role, reason)
+				}
+			}
+		})
+	}
+}
+
+func printTable(out io.Writer, rows []row) error {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	text := fmt.Sprintf("Each cell is %.9s -> %.9s.\nload\tgroup\truns\t%% served\tgrants/s\tmedian wait, ms\tscripts/s\t\n", *beforeFlag, *afterFlag)
+	for _, r := range rows {
+		before, after := medians(r.before), medians(r.after)
+		text += fmt.Sprintf("%v\t%s\t%d\t%3.0f -> %3.0f\t%4.0f -> %4.0f\t%4d -> %4d\t%4.0f -> %4.0f\t", r.load, r.role, len(r.before),
+			before.served, after.served, before.grants, after.grants,
+			before.wait.Milliseconds(), after.wait.Milliseconds(), before.scripts, after.scripts)
+		if result, reason := r.judge(); result != notWorse {
+			text += fmt.Sprintf("%s: %s", result, reason)
+		}
+		text += "\n"
+	}
+	if _, err := io.WriteString(w, text); err != nil {
+		return err
+	}
+	return w.Flush()
+}

@@ -1,0 +1,159 @@
+package compare
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	"github.com/holdfast-go/holdfast/integration/simulation/compare/call"
+	"github.com/holdfast-go/holdfast/integration/simulation/server"
+)
+
+const (
+	ms        = time.Millisecond
+	usualWait = time.Second
+)
+
+// A load is what some clients ask of one server. A field that is zero after traffic is left out of the load.
+type load struct {
+	kind     call.Kind
+	clients  int
+	channels channels
+	traffic  traffic
+
+	names   int           // that each get the traffic; 1 by default
+	permits int           // of a semaphore; 1 by default
+	reads   int           // the percentage of the calls of a write lock that read instead
+	poll    time.Duration // the clients' poll interval; 5 s by default
+	guest   guest
+}
+
+// channels says which clients may use pub/sub.
+type channels string
+
+const (
+	all  channels = "channels"
+	none channels = "no-channels"
+	some channels = "some-channels" // every second client of the load lacks them, and so does the guest
+)
+
+// user returns the user of the client with index i. The guest has the index -1.
+func (c channels) user(i int) server.User {
+	if c == none || (c == some && i%2 != 0) {
+		return server.WithoutChannels
+	}
+	return server.WithChannels
+}
+
+// traffic is the calls for one name. They arrive at random, or come from workers that never pause.
+type traffic struct {
+	rate    int // of random arrivals, per second
+	workers int // in each client
+	hold    time.Duration
+	uneven  bool // hold is only the mean
+}
+
+func (t traffic) String() string {
+	text := fmt.Sprintf("%dx%v", t.rate, t.hold)
+	if t.workers > 0 {
+		text = fmt.Sprintf("%dworkers-%v", t.workers, t.hold)
+	}
+	if t.uneven {
+		text += "-uneven"
+	}
+	return text
+}
+
+// drawHold returns the length of a hold. Of uneven holds, one in twenty is twenty times as long as the others.
+func (t traffic) drawHold(r *rand.Rand) time.Duration {
+	const oneIn, factor = 20, 20
+	if !t.uneven {
+		return t.hold
+	}
+	short := t.hold * oneIn / (oneIn - 1 + factor)
+	if r.IntN(oneIn) == 0 {
+		return factor * short
+	}
+	return short
+}
+
+// A guest is one more client, whose calls arrive at random.
+type guest struct {
+	name string
+	kind call.Kind // that of the load by default
+	wait time.Duration
+	rate int // per second
+}
+
+// String returns the name of the load's subtest.
+func (l load) String() string {
+	parts := []string{string(l.kind), fmt.Sprint(l.clients), string(l.channels), l.traffic.String()}
+	if l.names > 0 {
+		parts = append(parts, fmt.Sprint(l.names, "names"))
+	}
+	if l.permits > 0 {
+		parts = append(parts, fmt.Sprint(l.permits, "permits"))
+	}
+	if l.reads > 0 {
+		parts = append(parts, fmt.Sprint(l.reads, "%reads"))
+	}
+	if l.poll > 0 {
+		parts = append(parts, fmt.Sprint("poll", l.poll))
+	}
+	if l.guest.name != "" {
+		parts = append(parts, l.guest.name)
+	}
+	return strings.Join(parts, ",")
+}
+
+// keys returns the names that the load uses.
+func (l load) keys() []string {
+	keys := make([]string, cmp.Or(l.names, 1))
+	for i := range keys {
+		keys[i] = fmt.Sprint("n", i)
+	}
+	return keys
+}
+
+// A role names a group of calls that is judged separately.
+type role string
+
+const (
+	everyone role = "calls"
+	readers  role = "reads"
+	writers  role = "writes"
+	crowd    role = "crowd"
+	visitor  role = "guest"
+)
+
+// A group is the calls of one role.
+type group struct {
+	role    role
+	kind    call.Kind
+	wait    time.Duration
+	rate    float64 // per second, over all names
+	workers int     // in each client, for each name
+}
+
+func (l load) groups() []group {
+	main := group{
+		role:    everyone,
+		kind:    l.kind,
+		wait:    usualWait,
+		rate:    float64(l.traffic.rate * len(l.keys())),
+		workers: l.traffic.workers,
+	}
+	switch {
+	case l.reads > 0:
+		reads := group{role: readers, kind: call.Read, wait: usualWait, rate: main.rate * float64(l.reads) / 100}
+		main.role = writers
+		main.rate -= reads.rate
+		return []group{reads, main}
+	case l.guest.name != "":
+		main.role = crowd
+		return []group{main, {role: visitor, kind: cmp.Or(l.guest.kind, l.kind), wait: l.guest.wait, rate: float64(l.guest.rate)}}
+	}
+	return []group{main}
+}

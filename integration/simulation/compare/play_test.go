@@ -1,0 +1,130 @@
+package compare
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/integration/simulation/compare/call"
+)
+
+// A run has a warm-up, a window in which it measures, and then usualWait more of the same load. So the last calls of the
+// window have as much competition as the others.
+const warmUp = time.Second
+
+// A version makes clients of one version of holdfast.
+type version func(rdb *redis.Client, poll time.Duration) (call.Client, error)
+
+// run is one load, played with one version and one seed.
+type run struct {
+	load
+	scene   *bubble.Scene
+	fleet   []call.Client
+	visitor call.Client // nil unless the load has a guest
+	window  *window
+	callers sync.WaitGroup
+}
+
+// play returns the figures of each group of l. It fails if a call has another error than a busy name.
+func play(t *testing.T, l load, v version, seed uint64) map[role]figures {
+	r := &run{load: l}
+	bubble.Play(t, func(s *bubble.Scene) {
+		r.scene = s
+		r.setUp(v)
+		r.window = newWindow(time.Now().Add(warmUp), l.groups())
+		s.Servers[0].AfterCommand(r.window.countScript)
+		for i, g := range l.groups() {
+			random := rand.New(rand.NewPCG(seed, uint64(i)))
+			if g.workers > 0 {
+				r.startWorkers(g, random)
+			} else {
+				r.callers.Go(func() { r.arriveAtRandom(g, random) })
+			}
+		}
+		r.callers.Wait()
+	})
+	return r.window.figures()
+}
+
+func (r *run) setUp(v version) {
+	s := r.scene
+	connect := func(i int) call.Client {
+		c, err := v(s.Dial(0, bubble.RoundTrip, r.channels.user(i).LogIn), cmp.Or(r.poll, 5*time.Second))
+		require.NoError(s, err)
+		s.Cleanup(func() { assert.NoError(s, c.Close()) })
+		return c
+	}
+	for i := range r.clients {
+		r.fleet = append(r.fleet, connect(i))
+	}
+	if r.guest.name != "" {
+		r.visitor = connect(-1)
+	}
+	if r.kind == call.Semaphore || r.kind == call.Expirable {
+		for _, key := range r.keys() {
+			require.NoError(s, s.Admin.Set(s.Ctx, key, cmp.Or(r.permits, 1), 0).Err())
+		}
+	}
+}
+
+func (r *run) isOver() bool { return r.window.hasEndedFor(usualWait) || r.scene.Failed() }
+
+// arriveAtRandom starts the calls of g, and blocks until the last has started.
+func (r *run) arriveAtRandom(g group, random *rand.Rand) {
+	keys := r.keys()
+	for !r.isOver() {
+		time.Sleep(time.Duration(random.ExpFloat64() / g.rate * float64(time.Second)))
+		client := r.fleet[random.IntN(len(r.fleet))]
+		if g.role == visitor {
+			client = r.visitor
+		}
+		names := keys
+		if g.kind != call.Multi {
+			names = []string{keys[random.IntN(len(keys))]}
+		}
+		hold := r.traffic.drawHold(random)
+		r.callers.Go(func() { r.call(g, client, names, hold) })
+	}
+}
+
+// startWorkers starts callers that never pause. They begin at random times, because names that are released in step
+// would favor a multi lock.
+func (r *run) startWorkers(g group, seeds *rand.Rand) {
+	for _, key := range r.keys() {
+		for i := range g.workers * len(r.fleet) {
+			random := rand.New(rand.NewPCG(seeds.Uint64(), 0))
+			r.callers.Go(func() {
+				time.Sleep(time.Duration(random.Int64N(int64(warmUp / 2))))
+				for !r.isOver() {
+					r.call(g, r.fleet[i%len(r.fleet)], []string{key}, r.traffic.drawHold(random))
+				}
+			})
+		}
+	}
+}
+
+// call makes one call, and records it if it begins in the window.
+func (r *run) call(g group, client call.Client, names []string, hold time.Duration) {
+	isMeasured := r.window.admit(g.role)
+	began := time.Now()
+	var grantedAt time.Time
+	err := client.Do(r.scene.Ctx, call.Call{Kind: g.kind, Names: names, Wait: g.wait}, func() {
+		grantedAt = time.Now()
+		time.Sleep(hold)
+	})
+	assert.NoError(r.scene, err)
+	switch {
+	case !isMeasured:
+	case grantedAt.IsZero():
+		r.window.recordRefusal(g.role, time.Since(began))
+	default:
+		r.window.recordGrant(g.role, grantedAt.Sub(began))
+	}
+}
