@@ -10,7 +10,7 @@ import (
 //
 //   - Redis has refused one of its channels, or has refused its client a PUBLISH; see refusals.go. It then polls after an eighth
 //     of the time that it has waited at its place. So it is late by that share at most, and a long wait soon costs no more than
-//     its regular polls.
+//     its regular polls. shortestAfterRefusalLocked has the lower limit.
 //   - It has missed its turn; see Misses.
 //
 // Both depend on the waiter's place, so the polls for one name grow only with the logarithm of the number of its clients. And
@@ -21,11 +21,13 @@ const (
 	pollPerPlace = minGrace / 2
 	// unplacedPoll is the shortest interval for a waiter that has no place in a queue.
 	unplacedPoll = 100 * time.Millisecond
+	// speedup divides the shortest intervals after a refusal; see shortestAfterRefusalLocked.
+	speedup = 3
 	// waitsPerPoll is the ratio of the time waited to the interval.
 	waitsPerPoll = 8
 )
 
-// shortestPoll returns the least time between two polls at a place.
+// shortestPoll returns the least time between two polls at a place, without the speedup.
 func shortestPoll(place Place) time.Duration {
 	if place < Front {
 		return unplacedPoll
@@ -137,9 +139,22 @@ func (p *Poller) intervalLocked(now time.Time) time.Duration {
 		if !p.since.IsZero() {
 			waited = p.armedAt.Sub(p.since)
 		}
-		interval = min(interval, max(shortestPoll(p.place), waited/waitsPerPoll))
+		interval = min(interval, max(p.shortestAfterRefusalLocked(now), waited/waitsPerPoll))
 	}
 	return interval
+}
+
+// shortestAfterRefusalLocked returns the least time between two polls that a refusal causes.
+//
+// An offer leaves the name idle until its client polls. With slow polls, callers then queue faster than they are served, even at
+// a name that is mostly free. So a waiter with a place polls sooner. Readers must do so too, or they would miss the gaps between
+// read phases, in which they get a ticket. A client with many busy names gets no speedup, which would only waste its budget.
+func (p *Poller) shortestAfterRefusalLocked(now time.Time) time.Duration {
+	takesTurns := p.place >= Front || p.place == Reader
+	if takesTurns && p.scheduler.budget.isAmple(now) {
+		return shortestPoll(p.place) / speedup
+	}
+	return shortestPoll(p.place)
 }
 
 // scheduleLocked sets the time of the extra poll anew.
@@ -194,13 +209,20 @@ type budget struct {
 	spentUntil time.Time // when the polls so far would end, if they were evenly spaced
 }
 
+const (
+	budgetSpacing = time.Second / 100
+	budgetBurst   = 10 * budgetSpacing
+)
+
+// isAmple reports whether over half of the burst is left.
+func (b *budget) isAmple(now time.Time) bool { return b.spentUntil.Before(now.Add(budgetBurst / 2)) }
+
 // take reports whether a poll is allowed now, and counts it if so. A poll after a miss comes first, because its waiter
 // would otherwise miss every turn while other names use up the budget.
 func (b *budget) take(now time.Time, isAfterMiss bool) bool {
-	const spacing = time.Second / 100
-	burst := 10 * spacing
+	burst := budgetBurst
 	if isAfterMiss {
-		burst += 5 * spacing
+		burst += 5 * budgetSpacing
 	}
 	if b.spentUntil.Before(now) {
 		b.spentUntil = now
@@ -208,6 +230,6 @@ func (b *budget) take(now time.Time, isAfterMiss bool) bool {
 	if b.spentUntil.Sub(now) >= burst {
 		return false
 	}
-	b.spentUntil = b.spentUntil.Add(spacing)
+	b.spentUntil = b.spentUntil.Add(budgetSpacing)
 	return true
 }
