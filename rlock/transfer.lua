@@ -6,8 +6,8 @@
 -- ARGV[2]  to         the new holder ID
 -- ARGV[3]  deadline   server time in ms at which this request expires
 -- ARGV[4]  lease      integer > 0, milliseconds: the minimum TTL afterwards
--- ARGV[5]  first_seq  the sequence number of the first attempt to resume the handle. A holder ID of that
---                     client with a smaller number belongs to another hold. 0: only from and to match
+-- ARGV[5]  first_seq  earlier holder IDs of this client match too, from this sequence number on. For a handle it
+--                     is that of the first attempt to resume, and for a handoff 1. 0: only from and to match
 --
 -- Returns  {1, now, ttl}  transferred, and held for ttl ms
 --          {0, now}       from doesn't hold the lock; nothing was written
@@ -15,7 +15,7 @@
 --          {4, now}       superseded by a later request of this client
 -- Writes   KEYS[1], whose TTL is never shortened      Publishes  nothing
 -- Repeat   safe: a retry finds the lock held by to, or by an earlier attempt of the same client, and
---          reports success. A delayed duplicate finds neither ID once the lock has moved on
+--          reports success. Once the lock has moved on, a delayed duplicate finds a later ID or another client's
 local lock, from, to, lease, first_seq = KEYS[1], ARGV[1], ARGV[2], tonumber(ARGV[4]), tonumber(ARGV[5])
 
 local now = clock()

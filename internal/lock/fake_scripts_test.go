@@ -203,6 +203,7 @@ var scriptCases = func() []scriptCase {
 		passed, soon                  = -time.Second, 20 * time.Second
 	)
 	detach := Args{ToHolderID: testHandle}
+	handoff := Args{ToHolderID: later, Lease: 3 * time.Minute, FirstSeq: anyEarlierID}
 	resume := Args{HolderID: testHandle, ToHolderID: same, FirstSeq: 4}
 	force := Args{Holders: []string{foreign}}
 	return []scriptCase{
@@ -247,10 +248,14 @@ var scriptCases = func() []scriptCase {
 		{script: "transfer", name: "duplicate detach", current: testHandle, args: detach, reply: "[1 now 120s]", key: "h:detached:0 1 120s"},
 		{script: "transfer", name: "detach of another hold", current: earlier, args: detach, reply: "[0 now]", key: "c:go:4 1 120s"},
 		{script: "transfer", name: "after its deadline", current: same, args: detach, deadline: passed, reply: "[3 now]", key: "c:go:5 1 120s"},
-		{script: "transfer", name: "handoff", current: same, args: Args{ToHolderID: later, Lease: 3 * time.Minute}, reply: "[1 now 180s]", key: "c:go:6 1 180s"},
-		{script: "transfer", name: "duplicate handoff", current: later, args: Args{ToHolderID: later, Lease: 3 * time.Minute}, reply: "[1 now 120s]", key: "c:go:6 1 120s"},
-		{script: "transfer", name: "handoff after the next", current: later, args: Args{HolderID: earlier, ToHolderID: same}, reply: "[0 now]", key: "c:go:6 1 120s"},
-		{script: "transfer", name: "handoff after a loss", args: Args{ToHolderID: later}, reply: "[0 now]"},
+		{script: "transfer", name: "handoff", current: same, args: handoff, reply: "[1 now 180s]", key: "c:go:6 1 180s"},
+		{script: "transfer", name: "duplicate handoff", current: later, args: handoff, reply: "[1 now 120s]", key: "c:go:6 1 120s"},
+		{script: "transfer", name: "handoff after the next", current: later, args: Args{HolderID: earlier, ToHolderID: same, FirstSeq: anyEarlierID}, reply: "[4 now]", key: "c:go:6 1 120s"},
+		{script: "transfer", name: "handoff after a lost handoff", current: earlier, args: handoff, reply: "[1 now 180s]", key: "c:go:6 1 180s"},
+		{script: "transfer", name: "handoff finds another client", current: foreign, args: handoff, reply: "[0 now]", key: "d:go:1 1 120s"},
+		{script: "transfer", name: "handoff finds a handle", current: testHandle, args: handoff, reply: "[0 now]", key: "h:detached:0 1 120s"},
+		{script: "transfer", name: "handoff finds a reservation", current: "done." + earlier, args: handoff, reply: "[0 now]", key: "done.c:go:4 1 120s"},
+		{script: "transfer", name: "handoff after a loss", args: handoff, reply: "[0 now]"},
 		{script: "transfer", name: "resume", current: testHandle, args: resume, reply: "[1 now 120s]", key: "c:go:5 1 120s"},
 		{script: "transfer", name: "retried resume", current: earlier, args: resume, reply: "[1 now 120s]", key: "c:go:5 1 120s"},
 		{script: "transfer", name: "superseded resume", current: later, args: resume, reply: "[4 now]", key: "c:go:6 1 120s"},

@@ -21,6 +21,9 @@ const (
 	// handoffRound is the time that the waiting clients share for cmdHandoff. With a whole slice for each, a round of a long
 	// queue would exceed the second for which a multi lock waits while it holds other members.
 	handoffRound = 300 * time.Millisecond
+	// anyEarlierID is the Args.FirstSeq of a handoff. A failover that loses a handoff restores an earlier holder ID of this client.
+	// That is no loss, because the ID has kept all others out. So a handoff accepts such an ID, as a release does.
+	anyEarlierID = 1
 )
 
 // commandMayPassLocked reports whether cmdHandoff may pass the claim to w.
@@ -65,6 +68,7 @@ func (e *entry) handOffByCommandLocked(now time.Time) *command {
 	if e.handoffMethodLocked(now, req) == handoffByTransfer {
 		c.build = req.kind.Transfer
 		c.args.ToHolderID = e.table.newHolderID(req.scope.Owner)
+		c.args.FirstSeq = anyEarlierID
 		e.claim.renameSent(c.args.ToHolderID, req.passing())
 	} else {
 		c.build = req.kind.Update

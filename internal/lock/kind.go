@@ -157,8 +157,9 @@ type Args struct {
 
 	// ToHolderID is the target of a transfer, also in a handoff.
 	ToHolderID string
-	// FirstSeq is the sequence number of the first attempt to resume a handle. A holder ID of this client
-	// with a smaller number belongs to another hold. If it is 0, only HolderID matches.
+	// FirstSeq is the smallest sequence number of this client's holder IDs that a transfer accepts in place of HolderID. If it is
+	// 0, only HolderID matches. For a handle, it is that of the first attempt to resume: a smaller number belongs to another hold.
+	// For a handoff, it is anyEarlierID.
 	FirstSeq uint64
 
 	// Holders are the holder IDs that ForceRelease removes.
