@@ -24,6 +24,7 @@ func calls(k Kind, name string, ops ...Op) []Op {
 		op.End *= ms
 		op.Seen *= ms
 		op.Queue *= ms
+		op.Deadline *= ms
 		op.Told *= ms
 		if op.Lease == 0 {
 			op.Lease = 100 * time.Millisecond
@@ -49,6 +50,8 @@ func about(hold int64) func(*Op)  { return func(op *Op) { op.Hold = hold } }
 func bound(d time.Duration) func(*Op) {
 	return func(op *Op) { op.Bound = d }
 }
+
+func deadline(at int64) func(*Op) { return func(op *Op) { op.Deadline = at } }
 
 func lasts(d time.Duration) func(*Op) { return func(op *Op) { op.Lease = d } }
 
@@ -303,6 +306,18 @@ func TestCheck(t *testing.T) {
 		)},
 		"fair: overtaken while others went by": {"queue", nil, calls(Fair, "n",
 			did(1, 2, Acquire, "c", lookedAt(90)), did(1, 400, Acquire, "a", queued(3), lookedAt(401)), did(5, 150, Acquire, "b", lookedAt(160)),
+		)},
+		"fair: overtaken in the last quarter of its context's time": {"", nil, calls(Fair, "n",
+			did(1, 2, Acquire, "c", lookedAt(330), lasts(time.Second)),
+			did(4, 398, Acquire, "a", queued(9), lookedAt(399), deadline(400)), did(20, 339, Acquire, "b", lookedAt(340)),
+		)},
+		"fair: overtaken before the last quarter of its context's time": {"queue", nil, calls(Fair, "n",
+			did(1, 2, Acquire, "c", lookedAt(290), lasts(time.Second)),
+			did(4, 398, Acquire, "a", queued(9), lookedAt(399), deadline(400)), did(20, 300, Acquire, "b", lookedAt(301)),
+		)},
+		"fair: overtaken in the last quarter of a bound that is no deadline": {"queue", nil, calls(Fair, "n",
+			did(1, 2, Acquire, "c", lookedAt(330), lasts(time.Second)),
+			did(4, 398, Acquire, "a", queued(9), lookedAt(399), bound(396*time.Millisecond)), did(20, 339, Acquire, "b", lookedAt(340)),
 		)},
 		"fair: the holder enters again": {"", nil, calls(Fair, "n",
 			did(1, 2, Acquire, "b", lookedAt(12)), did(1, 20, Acquire, "a", queued(3), lookedAt(21)), did(5, 10, Acquire, "b", lookedAt(11)),

@@ -92,8 +92,8 @@
 // Further invariants:
 //
 //   - If the guarded resource rejects a write for a stale token, its hold is not observed afterwards.
-//   - A waiter seen in the queue of a fair lock acquires before all later callers, unless it was unresponsive for 15
-//     s.
+//   - A waiter seen in the queue of a fair lock acquires before all later callers, unless it was unresponsive for
+//     15 s, or is in the last quarter of its context's time.
 //   - No call takes more than its bound plus 10 s from the end of the last fault that affected it. This includes calls
 //     whose process was killed meanwhile.
 //   - Without a fault, no unbounded call waits 10 s for something that nobody can be holding.

@@ -106,10 +106,11 @@ func (c *check) fences(v *view) {
 }
 
 // order checks that a fair lock is FIFO. A waiter seen in the queue, if it acquires at all, does so before all later
-// callers. There are three exceptions:
+// callers. There are four exceptions:
 //
 //   - The waiter was unresponsive for long enough to lose its ticket.
 //   - The holder re-enters.
+//   - The waiter was overtaken in the last quarter of its context's time, in which FairLock may pass it over.
 //   - The waiter learned of its grant only after the lease expired, which costs it the ticket. Nobody else holds the
 //     lock during that lease.
 func (c *check) order(v *view) {
@@ -132,11 +133,16 @@ func (c *check) order(v *view) {
 				continue
 			}
 			c.verdict.Queued++
-			if later.End < first.End && !v.idle(first.Queue, later.End, first.Lease-rounding) {
+			if later.End < first.End && !first.isInLastQuarter(later.End) && !v.idle(first.Queue, later.End, first.Lease-rounding) {
 				c.violatedAt(first.End, "queue", v.name, "%s: was in the queue at %d, and yet was overtaken by %s", first, first.Queue, later)
 			}
 		}
 	}
+}
+
+// isInLastQuarter reports whether the call has a deadline, and at most a quarter of its time is left at the given time.
+func (op *Op) isInLastQuarter(at int64) bool {
+	return op.Deadline != 0 && op.Deadline-at <= (op.Deadline-op.Start)/4
 }
 
 // minHoldTimes finds acquisitions during another hold's minimum hold time. ForceUnlock, data loss and a downgrade end that

@@ -84,6 +84,8 @@ type Op struct {
 
 	// Bound is how long the call may take without faults. Zero means that it waits as long as others hold the name.
 	Bound time.Duration `json:"bound,omitempty"`
+	// Deadline is that of a lock call's context, or 0 if it has none. A call that is canceled or has a wait limit has only a Bound.
+	Deadline int64 `json:"deadline,omitempty"`
 
 	Start int64 `json:"start"`
 	Result

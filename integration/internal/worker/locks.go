@@ -219,6 +219,9 @@ func (a *actor) acquire(ctx context.Context, op history.Op, l rlock.Locker, m mo
 	// A caller whose context shows that it already holds something never waits forever.
 	q := a.drawSpec(ctx, ctx.Done() == nil, true)
 	op.Call, op.Lease, op.Fixed, op.Bound = m.take, q.lease, q.fixed, q.bound
+	if at, ok := q.ctx.Deadline(); ok {
+		op.Deadline = history.After(history.Now(), time.Until(at))
+	}
 	_, id = a.call(op, func(id int64, r *history.Result) (err error) {
 		if op.Kind == history.Fair && a.chance(0.3) {
 			watch, end := context.WithCancel(q.ctx)
