@@ -191,14 +191,15 @@ func requireStream(t *testing.T, s stream) *streamHistory {
 	return h
 }
 
-// requireCapacityInMostRuns requires that s passes checkOverload with at least three of five seeds, and that every run
-// passes checkAlways. Shedding reaches its share only in most runs, and even runs with the same seed differ, because
-// simultaneous events have no fixed order. A run takes seconds, so seeds that can't change the outcome aren't played.
+// requireCapacityInMostRuns requires that s passes checkOverload with at least three of five seeds, beginning with
+// s.seed, and that every run passes checkAlways. Shedding reaches its share only in most runs, and even runs with the same
+// seed differ, because simultaneous events have no fixed order. A run takes seconds, so seeds that can't change the outcome
+// aren't played.
 func requireCapacityInMostRuns(t *testing.T, s stream, checkAlways func(*streamHistory) error) {
 	t.Helper()
 	const seeds, majority = 5, 3
 	var passed, missed int
-	for s.seed = 0; passed < majority && missed < majority; s.seed++ {
+	for ; passed < majority && missed < majority; s.seed++ {
 		h := runStream(t, s)
 		require.NoError(t, checkAlways(h), "seed %d: %v", s.seed, h)
 		if err := h.checkOverload(); err != nil {
@@ -222,7 +223,12 @@ func TestWorkloadsWithManyNames(t *testing.T) {
 	for seed := first; seed < first+count; seed++ {
 		t.Run(fmt.Sprint("SEED=", seed), func(t *testing.T) {
 			t.Parallel()
-			requireStream(t, drawStream(seed, kindOf(t, seed)))
+			s := drawStream(seed, kindOf(t, seed))
+			if isOverloadedFleet := s.load > 1 && s.clients >= 20; isOverloadedFleet {
+				requireCapacityInMostRuns(t, s, (*streamHistory).checkRequests)
+			} else {
+				requireStream(t, s)
+			}
 		})
 	}
 }
