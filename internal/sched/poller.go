@@ -10,24 +10,23 @@ import (
 //
 //   - Redis has refused one of its channels, or has refused its client a PUBLISH; see refusals.go. It then polls after an eighth
 //     of the time that it has waited at its place. So it is late by that share at most, and a long wait soon costs no more than
-//     its regular polls. shortestAfterRefusalLocked has the lower limit.
+//     its regular polls.
 //   - It has missed its turn; see Misses.
 //
 // Both depend on the waiter's place, so the polls for one name grow only with the logarithm of the number of its clients. And
 // both draw on the client's budget, however many names it waits for.
 
 const (
-	// pollPerPlace lets the front find an offer within its grace.
+	// pollPerPlace lets the front find an offer within its grace. Quicker polls would leave a name idle for less time, but they
+	// harm a fleet in which other clients have channels: the client that polls gets more turns, and can't announce their ends.
 	pollPerPlace = minGrace / 2
 	// unplacedPoll is the shortest interval for a waiter that has no place in a queue.
 	unplacedPoll = 100 * time.Millisecond
-	// speedup divides the shortest intervals after a refusal; see shortestAfterRefusalLocked.
-	speedup = 3
 	// waitsPerPoll is the ratio of the time waited to the interval.
 	waitsPerPoll = 8
 )
 
-// shortestPoll returns the least time between two polls at a place, without the speedup.
+// shortestPoll returns the least time between two polls at a place.
 func shortestPoll(place Place) time.Duration {
 	if place < Front {
 		return unplacedPoll
@@ -139,22 +138,9 @@ func (p *Poller) intervalLocked(now time.Time) time.Duration {
 		if !p.since.IsZero() {
 			waited = p.armedAt.Sub(p.since)
 		}
-		interval = min(interval, max(p.shortestAfterRefusalLocked(now), waited/waitsPerPoll))
+		interval = min(interval, max(shortestPoll(p.place), waited/waitsPerPoll))
 	}
 	return interval
-}
-
-// shortestAfterRefusalLocked returns the least time between two polls that a refusal causes.
-//
-// An offer leaves the name idle until its client polls. With slow polls, callers then queue faster than they are served, even at
-// a name that is mostly free. So a waiter with a place polls sooner. Readers must do so too, or they would miss the gaps between
-// read phases, in which they get a ticket. A client with many busy names gets no speedup, which would only waste its budget.
-func (p *Poller) shortestAfterRefusalLocked(now time.Time) time.Duration {
-	takesTurns := p.place >= Front || p.place == Reader
-	if takesTurns && p.scheduler.budget.isAmple(now) {
-		return shortestPoll(p.place) / speedup
-	}
-	return shortestPoll(p.place)
 }
 
 // scheduleLocked sets the time of the extra poll anew.
@@ -209,20 +195,13 @@ type budget struct {
 	spentUntil time.Time // when the polls so far would end, if they were evenly spaced
 }
 
-const (
-	budgetSpacing = time.Second / 100
-	budgetBurst   = 10 * budgetSpacing
-)
-
-// isAmple reports whether over half of the burst is left.
-func (b *budget) isAmple(now time.Time) bool { return b.spentUntil.Before(now.Add(budgetBurst / 2)) }
-
 // take reports whether a poll is allowed now, and counts it if so. A poll after a miss comes first, because its waiter
 // would otherwise miss every turn while other names use up the budget.
 func (b *budget) take(now time.Time, isAfterMiss bool) bool {
-	burst := budgetBurst
+	const spacing = time.Second / 100
+	burst := 10 * spacing
 	if isAfterMiss {
-		burst += 5 * budgetSpacing
+		burst += 5 * spacing
 	}
 	if b.spentUntil.Before(now) {
 		b.spentUntil = now
@@ -230,6 +209,6 @@ func (b *budget) take(now time.Time, isAfterMiss bool) bool {
 	if b.spentUntil.Sub(now) >= burst {
 		return false
 	}
-	b.spentUntil = b.spentUntil.Add(budgetSpacing)
+	b.spentUntil = b.spentUntil.Add(spacing)
 	return true
 }

@@ -11,8 +11,6 @@ type Place int
 
 // The places that have a meaning of their own.
 const (
-	// Reader stands for the readers of a lock, whose tickets have no order. No status has it.
-	Reader Place = -2
 	// Denied means that the queue can't be used, for a reason that won't pass by itself.
 	Denied Place = -1
 	// Unqueued means that the client has no ticket.

@@ -15,41 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/testkit/load"
 )
-
-func newClientWithoutChannels(b *testing.B) *holdfast.Client {
-	require.NoError(b, server.Client(b).ACLSetUser(b.Context(), "app", "on", ">pw", "~*", "resetchannels", "+@all").Err())
-	asApp := func(o *redis.Options) { o.Username, o.Password = "app", "pw" }
-	c, err := holdfast.New(server.Client(b, asApp), holdfast.WithLogger(slog.New(slog.DiscardHandler)))
-	require.NoError(b, err)
-	b.Cleanup(func() { require.NoError(b, c.Close()) })
-	return c
-}
-
-// BenchmarkMostlyFreeNameWithoutChannels lets three clients of a user without channels offer one lock 170 calls per second,
-// each with its own owner, Wait(1s) and a hold of 2 ms. It reports the share of the calls that are served.
-//
-// Bar: at least 97 %.
-func BenchmarkMostlyFreeNameWithoutChannels(b *testing.B) {
-	clients := []*holdfast.Client{newClientWithoutChannels(b), newClientWithoutChannels(b), newClientWithoutChannels(b)}
-	plan := load.Plan{
-		Seed: 1, Rate: 170, Work: 2 * time.Millisecond, Holders: 1,
-		Limit: load.Wait, Timeout: time.Second,
-		Warmup: time.Second, Window: 10 * time.Second,
-	}
-	for b.Loop() {
-		result, err := load.Run(b.Context(), plan, func(ctx context.Context, r load.Request) error {
-			l := clients[r.Index%len(clients)].Lock("no-channels:mostly-free")
-			if err := l.Do(holdfast.WithOwner(ctx), r.Work, holdfast.Wait(r.Wait)); !errors.Is(err, holdfast.ErrNotAcquired) {
-				return err
-			}
-			return nil
-		})
-		require.NoError(b, err)
-		b.ReportMetric(100*result.Share(), "%served")
-	}
-}
 
 // BenchmarkWithoutChannels lets five clients of a user without channels share a name of each kind, with holds of up to 40 ms.
 // The name is busy for a fifth of the time. It reports the share of the calls that wait for over a second.
@@ -85,6 +51,8 @@ func BenchmarkWithoutChannels(b *testing.B) {
 			return errors.Join(f(ctx), s.Release(ctx, 1))
 		},
 	}
+	require.NoError(b, server.Client(b).ACLSetUser(b.Context(), "app", "on", ">pw", "~*", "resetchannels", "+@all").Err())
+	asApp := func(o *redis.Options) { o.Username, o.Password = "app", "pw" }
 	for b.Loop() {
 		var callers sync.WaitGroup
 		slow := make(map[string]*atomic.Int64)
@@ -92,8 +60,10 @@ func BenchmarkWithoutChannels(b *testing.B) {
 			count := new(atomic.Int64)
 			slow[kind] = count
 			for range clients {
-				c := newClientWithoutChannels(b)
+				c, err := holdfast.New(server.Client(b, asApp), holdfast.WithLogger(slog.New(slog.DiscardHandler)))
+				require.NoError(b, err)
 				callers.Go(func() {
+					defer c.Close()
 					for range calls {
 						time.Sleep(rand.N(longestPause))
 						start := time.Now()

@@ -37,6 +37,5 @@
 //	prices_test.go    the accepted prices
 //	compare_test.go   the runs of both versions, and the printed table
 //	versions_test.go  the two versions; the script replaces its imports
-//	mostly_free_test.go  the least that this tree must serve of six loads
 //	call, driver      how a load calls one version
 package compare
