@@ -5,19 +5,24 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"reflect"
+	"runtime"
 	"slices"
 	"testing"
 	"text/tabwriter"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 	"github.com/holdfast-go/holdfast/integration/simulation/server"
 )
 
+const thisTree = "this tree"
+
 var (
-	beforeFlag = flag.String("before", "this tree", "the hash of the first version; it selects the accepted prices")
-	afterFlag  = flag.String("after", "this tree", "the hash of the second version")
+	beforeFlag = flag.String("before", thisTree, "the hash of the first version; it selects the accepted prices")
+	afterFlag  = flag.String("after", thisTree, "the hash of the second version")
 	firstFlag  = flag.Uint64("first", 1, "the seed of each load's first run")
 	runsFlag   = flag.Int("runs", 1, "the least number of runs of each load")
 )
@@ -31,10 +36,14 @@ func TestMain(m *testing.M) {
 // compare plays l with both versions, and returns a row for each group.
 func compare(t *testing.T, l load) []row {
 	var rows []row
-	for _, g := range l.groups() {
-		rows = append(rows, row{release: *beforeFlag, load: l, role: g.role})
+	for _, of := range l.roles() {
+		rows = append(rows, row{load: l, role: of, price: prices.find(*beforeFlag, l, of)})
 	}
-	for runs := 0; runs < *runsFlag || slices.ContainsFunc(rows, row.needsMoreRuns); runs++ {
+	leastRuns := *runsFlag
+	if l.channels.isMixed() { // these vary most, so one lucky run could hide a loss
+		leastRuns = max(leastRuns, 3)
+	}
+	for runs := 0; runs < leastRuns || slices.ContainsFunc(rows, row.needsMoreRuns); runs++ {
 		seed := *firstFlag + uint64(runs)
 		before := play(t, l, versionBefore, seed)
 		after := play(t, l, versionAfter, seed)
@@ -47,7 +56,17 @@ func compare(t *testing.T, l load) []row {
 	return rows
 }
 
+// requireLinked requires that a version comes from the module that scripts/compare.sh has made for it, if a commit was named.
+func requireLinked(t *testing.T, v version, module, commit string) {
+	if commit != thisTree {
+		function := runtime.FuncForPC(reflect.ValueOf(v).Pointer()).Name()
+		require.Equal(t, module+"/driver.New", function, "commit %s isn't linked; use scripts/compare.sh", commit)
+	}
+}
+
 func TestNoLoadIsWorse(t *testing.T) {
+	requireLinked(t, versionBefore, "before", *beforeFlag)
+	requireLinked(t, versionAfter, "after", *afterFlag)
 	table := make([][]row, len(loads))
 	t.Cleanup(func() { // after the subtests
 		rows := slices.Concat(table...)

@@ -9,10 +9,10 @@
 //
 // # Method
 //
-// A load has one or two groups of calls, which are judged separately: reads and writes, or a crowd and one more client.
-// Clients are 2 ms away from the server. A run warms up for a second, and then measures for about ten seconds of steady load.
-// The seed of a run determines the arrivals and the holds, so both versions get the same calls. Each group has at least 200
-// measured calls. A group is worse if one of these is true:
+// The calls of a load form groups, which are judged separately: reads and writes, a crowd and one more client, and clients with
+// and without channels. Clients are 2 ms away from the server. The seed of a run determines the arrivals and the holds, so both
+// versions get the same calls. A run warms up for a second. It then measures for ten seconds or 5,000 calls, whichever comes
+// first, but at least until each group has 200 calls. A group is worse if one of these is true:
 //
 //   - The share of its calls that are served falls by 5 percentage points.
 //   - Its grants per second fall by a fifth.
@@ -22,10 +22,13 @@
 // So a load that seems worse is played with more seeds, and is judged by the median of each figure. It fails if each of five
 // runs is worse, or if the medians stay worse up to 31 runs.
 //
+// A load passes as soon as its medians aren't worse. Where only some clients have channels, single runs can differ by over
+// 20 points. Those loads get at least three runs, but luck can still hide a loss of 10 points. RUNS=15 makes that unlikely.
+//
 // # Accepted prices
 //
-// prices_test.go lists the losses that the next release accepts, each with its figure and its reason. A loss beyond that
-// figure still fails. The list applies to one release, and is emptied when the next release is made.
+// prices_test.go lists the losses that the next release accepts, each with its measured figures and its reason. Such a group
+// fails only if it is also worse than those figures, by the same three rules. The list is emptied at each release.
 //
 // # Files
 //

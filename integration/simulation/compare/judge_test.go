@@ -58,9 +58,9 @@ const (
 
 // A row is one group of a load, with the runs of both versions. Runs with the same index had the same seed.
 type row struct {
-	release       string // the hash of the first version
 	load          load
 	role          role
+	price         *price // nil unless one is listed
 	before, after []figures
 }
 
@@ -72,14 +72,13 @@ func (r row) judgePair(before, after figures) (outcome, string) {
 	if len(found) == 0 {
 		return notWorse, ""
 	}
-	p, isListed := priceOf(r.release, r.load, r.role)
-	if !isListed {
+	if r.price == nil {
 		return worse, strings.Join(found, ", ")
 	}
-	if beyond := losses(p.figures, after); len(beyond) > 0 {
-		return worse, strings.Join(beyond, ", ") + " than its accepted price"
+	if beyond := losses(r.price.figures, after); len(beyond) > 0 {
+		return worse, "beyond its accepted price: " + strings.Join(beyond, ", ")
 	}
-	return accepted, p.reason
+	return accepted, r.price.reason
 }
 
 // needsMoreRuns reports whether r has no run, or seems worse but could be so by chance. The runs of a few loads differ by

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast/integration/simulation/compare/call"
-	"github.com/holdfast-go/holdfast/integration/simulation/server"
 )
 
 const (
@@ -36,16 +36,32 @@ type channels string
 const (
 	all  channels = "channels"
 	none channels = "no-channels"
-	some channels = "some-channels" // every second client of the load lacks them, and so does the guest
+	some channels = "some-channels" // every second client lacks them
+
+	onlyGuest   channels = "guest-has-channels"
+	allButGuest channels = "guest-lacks-channels"
 )
 
-// user returns the user of the client with index i. The guest has the index -1.
-func (c channels) user(i int) server.User {
-	if c == none || (c == some && i%2 != 0) {
-		return server.WithoutChannels
+// guestIndex stands for the guest among the indexes of the clients.
+const guestIndex = -1
+
+// has reports whether the client with index i has channels.
+func (c channels) has(i int) bool {
+	switch c {
+	case none:
+		return false
+	case some:
+		return i%2 == 0
+	case onlyGuest:
+		return i == guestIndex
+	case allButGuest:
+		return i != guestIndex
+	default:
+		return true
 	}
-	return server.WithChannels
 }
+
+func (c channels) isMixed() bool { return c != all && c != none }
 
 // traffic is the calls for one name. They arrive at random, or come from workers that never pause.
 type traffic struct {
@@ -128,7 +144,7 @@ const (
 	visitor  role = "guest"
 )
 
-// A group is the calls of one role.
+// A group is calls that ask in the same way.
 type group struct {
 	role    role
 	kind    call.Kind
@@ -156,4 +172,26 @@ func (l load) groups() []group {
 		return []group{main, {role: visitor, kind: cmp.Or(l.guest.kind, l.kind), wait: l.guest.wait, rate: float64(l.guest.rate)}}
 	}
 	return []group{main}
+}
+
+// roleOf returns the role of a call of g from the client with index i. If only some clients have channels, one side can gain
+// what the other loses, so each side has its own role.
+func (l load) roleOf(g group, i int) role {
+	switch {
+	case l.channels != some:
+		return g.role
+	case l.channels.has(i):
+		return g.role + " with channels"
+	default:
+		return g.role + " without"
+	}
+}
+
+// roles returns all roles of l.
+func (l load) roles() []role {
+	var roles []role
+	for _, g := range l.groups() {
+		roles = append(roles, l.roleOf(g, 0), l.roleOf(g, 1))
+	}
+	return slices.Compact(roles)
 }

@@ -1,10 +1,6 @@
 package compare
 
-import (
-	"slices"
-
-	"github.com/holdfast-go/holdfast/integration/simulation/compare/call"
-)
+import "github.com/holdfast-go/holdfast/integration/simulation/compare/call"
 
 var (
 	shortHolds  = traffic{rate: 170, hold: 2 * ms} // the name is held for a third of the time
@@ -20,18 +16,16 @@ var (
 	multiLock = guest{name: "multi", kind: call.Multi, wait: usualWait, rate: 10}
 )
 
-// mostlyFree are loads without channels that leave their name free for much of the time. Slow polls make them refuse calls.
-var mostlyFree = []load{
+// loads is a selection: every combination would take hours.
+var loads = []load{
+	// Without channels, these leave their name free for much of the time, and yet depend on how often waiters poll.
 	{kind: call.Owner, clients: 3, channels: none, traffic: shortHolds},
 	{kind: call.Write, clients: 30, channels: none, traffic: shortHolds},
 	{kind: call.Plain, clients: 50, channels: none, traffic: traffic{rate: 150, hold: 2 * ms}, poll: 50 * ms},
 	{kind: call.Owner, clients: 3, channels: none, traffic: longHolds},
 	{kind: call.Fair, clients: 30, channels: none, traffic: traffic{rate: 100, hold: 2 * ms}},
 	{kind: call.Write, clients: 60, channels: none, traffic: manyReads, reads: 90},
-}
 
-// loads is a selection: every combination would take hours.
-var loads = slices.Concat(mostlyFree, []load{
 	// One name, with channels.
 	{kind: call.Plain, clients: 3, channels: all, traffic: shortHolds},
 	{kind: call.Plain, clients: 30, channels: all, traffic: longHolds},
@@ -70,11 +64,11 @@ var loads = slices.Concat(mostlyFree, []load{
 	{kind: call.Write, clients: 30, channels: some, traffic: longHolds},
 	{kind: call.Expirable, clients: 3, channels: some, traffic: shortHolds},
 
-	// Many busy names, which use up a client's budget of polls.
+	// Several busy names, which use up a client's budget of polls.
 	{kind: call.Plain, clients: 3, channels: all, traffic: longHolds, names: 40},
 	{kind: call.Plain, clients: 3, channels: none, traffic: longHolds, names: 40},
 	{kind: call.Owner, clients: 30, channels: none, traffic: longHolds, names: 40},
-	{kind: call.Lease, clients: 3, channels: some, traffic: longHolds, names: 40},
+	{kind: call.Lease, clients: 3, channels: some, traffic: longHolds, names: 6},
 
 	// Reads among writes.
 	{kind: call.Write, clients: 3, channels: all, traffic: shortHolds, reads: 50},
@@ -84,6 +78,7 @@ var loads = slices.Concat(mostlyFree, []load{
 	{kind: call.Write, clients: 30, channels: none, traffic: longHolds, reads: 50},
 	{kind: call.Write, clients: 60, channels: none, traffic: manyReads, reads: 80},
 	{kind: call.Write, clients: 3, channels: some, traffic: shortHolds, reads: 50},
+	{kind: call.Write, clients: 3, channels: some, traffic: shortHolds, reads: 80},
 
 	// What a saturated name grants with and without channels; docs/benchmarks.md quotes these.
 	{kind: call.Plain, clients: 3, channels: all, traffic: traffic{workers: 1, hold: 2 * ms}},
@@ -101,5 +96,6 @@ var loads = slices.Concat(mostlyFree, []load{
 	{kind: call.Plain, clients: 3, channels: none, traffic: neverPause, guest: tryLock},
 	{kind: call.Plain, clients: 3, channels: none, traffic: neverPause, names: 2, guest: multiLock},
 	{kind: call.Expirable, clients: 30, channels: none, traffic: neverPause, permits: 10, guest: shortWait},
-	{kind: call.Owner, clients: 3, channels: some, traffic: neverPause, guest: shortWait},
-})
+	{kind: call.Plain, clients: 3, channels: allButGuest, traffic: neverPause, guest: shortWait},
+	{kind: call.Plain, clients: 3, channels: onlyGuest, traffic: neverPause, guest: shortWait},
+}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 	"github.com/holdfast-go/holdfast/integration/simulation/compare/call"
+	"github.com/holdfast-go/holdfast/integration/simulation/server"
 )
 
 // A run has a warm-up, a window in which it measures, and then usualWait more of the same load. So the last calls of the
@@ -26,19 +27,18 @@ type version func(rdb *redis.Client, poll time.Duration) (call.Client, error)
 type run struct {
 	load
 	scene   *bubble.Scene
-	fleet   []call.Client
-	visitor call.Client // nil unless the load has a guest
+	fleet   map[int]call.Client // by index
 	window  *window
 	callers sync.WaitGroup
 }
 
 // play returns the figures of each group of l. It fails if a call has another error than a busy name.
 func play(t *testing.T, l load, v version, seed uint64) map[role]figures {
-	r := &run{load: l}
+	r := &run{load: l, fleet: make(map[int]call.Client)}
 	bubble.Play(t, func(s *bubble.Scene) {
 		r.scene = s
 		r.setUp(v)
-		r.window = newWindow(time.Now().Add(warmUp), l.groups())
+		r.window = newWindow(time.Now().Add(warmUp), l.roles())
 		s.Servers[0].AfterCommand(r.window.countScript)
 		for i, g := range l.groups() {
 			random := rand.New(rand.NewPCG(seed, uint64(i)))
@@ -55,17 +55,21 @@ func play(t *testing.T, l load, v version, seed uint64) map[role]figures {
 
 func (r *run) setUp(v version) {
 	s := r.scene
-	connect := func(i int) call.Client {
-		c, err := v(s.Dial(0, bubble.RoundTrip, r.channels.user(i).LogIn), cmp.Or(r.poll, 5*time.Second))
+	connect := func(i int) {
+		user := server.WithoutChannels
+		if r.channels.has(i) {
+			user = server.WithChannels
+		}
+		c, err := v(s.Dial(0, bubble.RoundTrip, user.LogIn), cmp.Or(r.poll, 5*time.Second))
 		require.NoError(s, err)
 		s.Cleanup(func() { assert.NoError(s, c.Close()) })
-		return c
+		r.fleet[i] = c
 	}
 	for i := range r.clients {
-		r.fleet = append(r.fleet, connect(i))
+		connect(i)
 	}
 	if r.guest.name != "" {
-		r.visitor = connect(-1)
+		connect(guestIndex)
 	}
 	if r.kind == call.Semaphore || r.kind == call.Expirable {
 		for _, key := range r.keys() {
@@ -81,9 +85,9 @@ func (r *run) arriveAtRandom(g group, random *rand.Rand) {
 	keys := r.keys()
 	for !r.isOver() {
 		time.Sleep(time.Duration(random.ExpFloat64() / g.rate * float64(time.Second)))
-		client := r.fleet[random.IntN(len(r.fleet))]
+		client := random.IntN(r.clients)
 		if g.role == visitor {
-			client = r.visitor
+			client = guestIndex
 		}
 		names := keys
 		if g.kind != call.Multi {
@@ -98,33 +102,37 @@ func (r *run) arriveAtRandom(g group, random *rand.Rand) {
 // would favor a multi lock.
 func (r *run) startWorkers(g group, seeds *rand.Rand) {
 	for _, key := range r.keys() {
-		for i := range g.workers * len(r.fleet) {
+		for i := range g.workers * r.clients {
 			random := rand.New(rand.NewPCG(seeds.Uint64(), 0))
 			r.callers.Go(func() {
 				time.Sleep(time.Duration(random.Int64N(int64(warmUp / 2))))
 				for !r.isOver() {
-					r.call(g, r.fleet[i%len(r.fleet)], []string{key}, r.traffic.drawHold(random))
+					r.call(g, i%r.clients, []string{key}, r.traffic.drawHold(random))
 				}
 			})
 		}
 	}
 }
 
-// call makes one call, and records it if it begins in the window.
-func (r *run) call(g group, client call.Client, names []string, hold time.Duration) {
-	isMeasured := r.window.admit(g.role)
+// call makes one call with the client of the given index, and records it if it begins in the window.
+func (r *run) call(g group, client int, names []string, hold time.Duration) {
+	of := r.roleOf(g, client)
+	isMeasured := r.window.admit(of)
 	began := time.Now()
 	var grantedAt time.Time
-	err := client.Do(r.scene.Ctx, call.Call{Kind: g.kind, Names: names, Wait: g.wait}, func() {
+	err := r.fleet[client].Do(r.scene.Ctx, call.Call{Kind: g.kind, Names: names, Wait: g.wait}, func() {
 		grantedAt = time.Now()
 		time.Sleep(hold)
 	})
 	assert.NoError(r.scene, err)
+	if g.workers > 0 && time.Since(began) == 0 {
+		r.scene.Error("a call was refused without waiting, so its worker would stop the clock")
+	}
 	switch {
 	case !isMeasured:
 	case grantedAt.IsZero():
-		r.window.recordRefusal(g.role, time.Since(began))
+		r.window.recordRefusal(of, time.Since(began))
 	default:
-		r.window.recordGrant(g.role, grantedAt.Sub(began))
+		r.window.recordGrant(of, grantedAt.Sub(began))
 	}
 }

@@ -10,7 +10,7 @@ const (
 	// usualWindow lets a queue build up that never drains. A window ends earlier once it has mostCalls, but never before
 	// each group has leastCalls.
 	usualWindow = 10 * time.Second
-	mostCalls   = 2500
+	mostCalls   = 5000
 	leastCalls  = 200
 )
 
@@ -38,10 +38,10 @@ type tally struct {
 	waits         []time.Duration
 }
 
-func newWindow(start time.Time, groups []group) *window {
+func newWindow(start time.Time, roles []role) *window {
 	w := &window{start: start, groups: make(map[role]*tally)}
-	for _, g := range groups {
-		w.groups[g.role] = new(tally)
+	for _, of := range roles {
+		w.groups[of] = new(tally)
 	}
 	return w
 }
