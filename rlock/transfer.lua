@@ -10,7 +10,7 @@
 --                     is that of the first attempt to resume, and for a handoff 1. 0: only from and to match
 --
 -- Returns  {1, now, ttl}  transferred, and held for ttl ms
---          {0, now}       from doesn't hold the lock; nothing was written
+--          {0, now}       no ID that matches holds the lock; nothing was written
 --          {3, now}       the deadline has passed; nothing was written
 --          {4, now}       superseded by a later request of this client
 -- Writes   KEYS[1], whose TTL is never shortened      Publishes  nothing

@@ -21,8 +21,9 @@ const (
 	// handoffRound is the time that the waiting clients share for cmdHandoff. With a whole slice for each, a round of a long
 	// queue would exceed the second for which a multi lock waits while it holds other members.
 	handoffRound = 300 * time.Millisecond
-	// anyEarlierID is the Args.FirstSeq of a handoff. A failover that loses a handoff restores an earlier holder ID of this client.
-	// That is no loss, because the ID has kept all others out. So a handoff accepts such an ID, as a release does.
+	// anyEarlierID is the Args.FirstSeq of a handoff by transfer. A failover that loses a handoff restores an earlier holder ID
+	// of this client, which has kept all others out. So the transfer accepts such an ID, as a release does. An update or a
+	// renewal doesn't, and reports a loss.
 	anyEarlierID = 1
 )
 
