@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
+//go:noinline
 func TestMain(m *testing.M) { redistest.Main(m, nil) }
 
 // Each program runs as the README says, on its in-memory server. Building them is too slow for the test command, so

@@ -6,4 +6,5 @@ import (
 	"go.uber.org/goleak"
 )
 
+//go:noinline
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -13,6 +13,7 @@ import (
 // server is for the examples.
 var server *redistest.Server
 
+//go:noinline
 func TestMain(m *testing.M) {
 	redistest.Main(m, func(s *redistest.Server) { server = s })
 }

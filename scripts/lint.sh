@@ -99,6 +99,14 @@ without_go_redis() {
   ! grep -vE '/internal/(transport|dial|checkup|testkit/[a-z/]*) ' <<<"$found" | grep ' depends on '
 }
 
+# test_mains_ok checks that no TestMain can be inlined; see "Tests" in CONTRIBUTING.md.
+test_mains_ok() {
+  git ls-files -z --cached --others --exclude-standard '*_test.go' | xargs -0 awk '
+    /^func TestMain\(/ && previous != "//go:noinline" { print FILENAME ":" FNR ": put //go:noinline above TestMain"; wrong = 1 }
+    { previous = $0 }
+    END { exit wrong }'
+}
+
 # known_faults runs govulncheck on all modules. If its online database is unreachable,
 # it prints NOT RUN instead of failing.
 known_faults() {
@@ -128,6 +136,7 @@ check "go vet" go vet -tags verify work
 check "go vet of the root alone" env GOWORK=off go vet ./... # with the versions of its own go.mod
 check "go-redis stays below the primitives" without_go_redis
 check "lua" scripts_ok
+check "TestMain" test_mains_ok
 check "real time in tests" scripts/realtime.sh
 check "faults that the tests must find" git apply --check integration/simulation/testdata/faults/*.patch
 check "golangci config" "$tools/golangci-lint" config verify

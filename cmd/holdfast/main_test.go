@@ -30,6 +30,7 @@ const shortLease = 9 * time.Second
 // still applies, because the program has no setting for it.
 const unhurried = "?read_timeout=1m&dial_timeout=1m"
 
+//go:noinline
 func TestMain(m *testing.M) {
 	if os.Getenv(asProgram) != "" {
 		main()

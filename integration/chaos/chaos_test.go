@@ -17,6 +17,8 @@ import (
 )
 
 // Like the program, the test binary also serves as the client process.
+//
+//go:noinline
 func TestMain(m *testing.M) {
 	if role := os.Getenv(roleEnv); role != "" {
 		os.Exit(clientMain(role))

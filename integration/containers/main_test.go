@@ -18,6 +18,7 @@ const imageEnv = "HOLDFAST_TEST_IMAGE"
 
 var image = os.Getenv(imageEnv)
 
+//go:noinline
 func TestMain(m *testing.M) {
 	scenario.Child()
 	if image == "" {

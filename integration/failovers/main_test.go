@@ -27,6 +27,7 @@ import (
 // server is shared by the trials that don't disrupt it.
 var server *redistest.Server
 
+//go:noinline
 func TestMain(m *testing.M) {
 	redis.SetLogger(silent{}) // it logs every broken connection
 	redistest.Main(m, func(s *redistest.Server) { server = s })

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
+//go:noinline
 func TestMain(m *testing.M) {
 	wire.Enter()
 	redis.SetLogger(silent{}) // it logs every broken connection

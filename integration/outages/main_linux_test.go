@@ -24,6 +24,7 @@ const runEnv = "HOLDFAST_OUTAGES"
 // server and the links to it are shared by the tests.
 var server *wire.Net
 
+//go:noinline
 func TestMain(m *testing.M) {
 	wire.Enter()
 	redis.SetLogger(silent{}) // it logs every broken connection

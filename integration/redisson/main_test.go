@@ -43,6 +43,7 @@ var (
 	home string
 )
 
+//go:noinline
 func TestMain(m *testing.M) {
 	if addr, name, ok := strings.Cut(os.Getenv(holderEnv), " "); ok {
 		exitWith(hold(addr, name))

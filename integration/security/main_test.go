@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
+//go:noinline
 func TestMain(m *testing.M) {
 	redis.SetLogger(goRedisLog{})
 	// These tests wait more than they compute.

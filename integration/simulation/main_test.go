@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/lock"
 )
 
+//go:noinline
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400) // thousands of small worlds: half the time went into collecting them
 	redis.SetLogger(silent{})

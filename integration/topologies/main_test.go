@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/scenario"
 )
 
+//go:noinline
 func TestMain(m *testing.M) {
 	scenario.Child()
 	// These tests mostly wait. An explicit -parallel is respected.

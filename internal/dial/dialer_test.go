@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
+//go:noinline
 func TestMain(m *testing.M) { redistest.Main(m, nil) }
 
 // Closing a connection resets it instead of flushing it, so a command whose packets were lost can't arrive later.

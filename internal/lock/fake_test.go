@@ -26,6 +26,7 @@ import (
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
+//go:noinline
 func TestMain(m *testing.M) {
 	EnableInvariantChecks()
 	m.Run()

@@ -18,6 +18,7 @@ import (
 
 var server *redistest.Server
 
+//go:noinline
 func TestMain(m *testing.M) {
 	flag.Parse()
 	srv, stop, err := redistest.StartMain()

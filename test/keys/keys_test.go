@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
+//go:noinline
 func TestMain(m *testing.M) { redistest.Main(m, nil) }
 
 // With -v it prints the largest size and TTL of each key.

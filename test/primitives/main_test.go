@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
 )
 
+//go:noinline
 func TestMain(m *testing.M) {
 	lock.EnableInvariantChecks()
 	redistest.Main(m, nil)

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
 )
 
+//go:noinline
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // within bounds what a test does to servers.

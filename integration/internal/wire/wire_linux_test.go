@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
+//go:noinline
 func TestMain(m *testing.M) {
 	Enter()
 	os.Exit(m.Run())

@@ -27,6 +27,7 @@ var (
 	runsFlag   = flag.Int("runs", 1, "the least number of runs of each load")
 )
 
+//go:noinline
 func TestMain(m *testing.M) {
 	bubble.SilenceLogs()
 	server.AcceptLuaNumbers = true // early releases send them

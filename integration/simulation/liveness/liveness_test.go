@@ -26,6 +26,7 @@ var (
 	shrinks   = flag.Int("shrinks", 60, "how many smaller variants of a failing workload to try")
 )
 
+//go:noinline
 func TestMain(m *testing.M) {
 	bubble.SilenceLogs()
 	m.Run()

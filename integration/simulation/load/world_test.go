@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 )
 
+//go:noinline
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(800) // the worlds are small and short-lived
 	bubble.SilenceLogs()

@@ -28,6 +28,7 @@ const (
 // settle is enough for a waiter to queue and subscribe. No poll, heartbeat or check of a quorum is due soon after it.
 const settle = 230 * time.Millisecond
 
+//go:noinline
 func TestMain(m *testing.M) { bubble.Main(m) }
 
 // scene is a test in a bubble.

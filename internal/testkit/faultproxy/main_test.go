@@ -22,6 +22,7 @@ import (
 
 var srv *redistest.Server
 
+//go:noinline
 func TestMain(m *testing.M) {
 	shared, stop, err := redistest.StartMain()
 	if err != nil {

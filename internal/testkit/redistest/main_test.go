@@ -11,6 +11,7 @@ import (
 	"go.uber.org/goleak"
 )
 
+//go:noinline
 func TestMain(m *testing.M) {
 	if os.Getenv(orphanEnv) != "" {
 		orphanMain()

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
+//go:noinline
 func TestMain(m *testing.M) {
 	exitIfChild()
 	os.Exit(m.Run())

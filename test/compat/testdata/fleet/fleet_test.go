@@ -125,6 +125,7 @@ func play(t *testing.T, title, kind string, f func(s *bubble.Scene)) {
 	})
 }
 
+//go:noinline
 func TestMain(m *testing.M) {
 	bubble.SilenceLogs()
 	server.AcceptLuaNumbers = true
