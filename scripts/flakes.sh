@@ -21,7 +21,7 @@ if [ -z "${PKGS:-}" ]; then
   PKGS+=$(echo ./integration/{failovers,simulation/{primitives,bubble,link,server}})
 fi
 export PKGS
-scripts/test.sh --setup "$@"
+scripts/test.sh --setup -race "$@"
 mkdir -p .cache/flakes
 logs=$(mktemp -d ".cache/flakes/$(date +%Y%m%d-%H%M%S)-XXX")
 
@@ -40,7 +40,7 @@ failures() {
 
 for round in $(seq "$rounds"); do
   log=$logs/$round.log began=$SECONDS
-  if scripts/test.sh -shuffle=on "$@" >"$log" 2>&1; then
+  if scripts/test.sh -race -shuffle=on "$@" >"$log" 2>&1; then
     if ! grep '^ok' "$log" | grep -v 'no tests to run' >/dev/null; then
       echo "no test has run: check the pattern of -run, and PKGS" >&2
       exit 2

@@ -5,6 +5,9 @@
 # The caller is in the repository's root, and sets title, and limit: the seconds after which a hung step is stopped.
 
 export CI=true GOWORK="$PWD/go.work"
+# Every step inherits the race detector, also in scripts/test.sh, and the set-up installs its C compiler.
+GOFLAGS="$(go env GOFLAGS) -race"
+export GOFLAGS
 source scripts/goflags.sh
 
 # scripts/programs.sh installs these servers.

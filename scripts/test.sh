@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
-# Runs the tests, with the race detector except for most of the simulation, which it would make seven times slower.
-# Needs bash, Go and git. If apt-get is available, it installs
-# a Redis server and a C compiler, and for the integration module a JDK and Maven.
+# Runs the tests. Needs bash, Go and git. If apt-get is available, it installs a Redis server, with -race a C compiler, and for
+# the integration module a JDK and Maven.
 # With micromamba, it also installs that module's other servers and databases.
 #
 #   scripts/test.sh [go test flags]   e.g. scripts/test.sh -run TestFair -v
-#   scripts/test.sh --setup           only install what is missing
+#   scripts/test.sh -race [flags]     with the race detector, except for the primitives in fake time, which it would
+#                                     make seven times slower; -race in GOFLAGS does the same
+#   scripts/test.sh --setup [flags]   only install what is missing
 #
 #   PKGS                    packages to test (all but ./integration/... and ./test/bench/...;
 #                           of the simulation, its primitives and fixed histories)
@@ -23,10 +24,15 @@ case ${HOLDFAST_REDIS_SERVER:-} in
 esac
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-setup_only=
-if [ "${1:-}" = --setup ]; then
-  setup_only=1
-fi
+setup_only= race_flags= forwarded=()
+for flag; do
+  case $flag in
+    --setup) setup_only=1 ;;
+    -race | -race=* | --race | --race=*) race_flags+=" $flag" ;; # it goes into GOFLAGS, so that a run can opt out
+    *) forwarded+=("$flag") ;;
+  esac
+done
+set -- ${forwarded[@]+"${forwarded[@]}"}
 
 verdict() {
   local rc=$?
@@ -53,11 +59,11 @@ server() {
   fi
 }
 
-# compiler reports whether cgo, and so the race detector, can work.
-compiler() {
+# lacks_compiler reports whether the race detector is on, but cgo can't work.
+lacks_compiler() {
   local cc
   read -ra cc <<<"$(go env CC)"
-  printf '#include <stdlib.h>\n#include <pthread.h>\n' |
+  has_race_detector && ! printf '#include <stdlib.h>\n#include <pthread.h>\n' |
     "${cc[@]}" -fsyntax-only -x c - >/dev/null 2>&1
 }
 
@@ -75,10 +81,6 @@ as_root() {
 }
 
 setup() {
-  if ! command -v go >/dev/null; then
-    echo "missing: Go. See https://go.dev/doc/install" >&2
-    return 1
-  fi
   if [ -n "${HOLDFAST_REDIS_SERVER:-}" ] && ! server >/dev/null; then
     echo "missing: HOLDFAST_REDIS_SERVER=$HOLDFAST_REDIS_SERVER is not a program" >&2
     return 1
@@ -86,7 +88,7 @@ setup() {
 
   local packages=()
   server >/dev/null || packages+=(redis-server)
-  compiler || packages+=(gcc libc6-dev)
+  if lacks_compiler; then packages+=(gcc libc6-dev); fi
   if [ ${#packages[@]} -gt 0 ] && may_install; then
     echo "installing: ${packages[*]}"
     as_root apt-get update -qq
@@ -105,7 +107,7 @@ missing: a Redis server (redis-server or valkey-server, 6.2 or newer).
   elsewhere       HOLDFAST_REDIS_SERVER=/path/to/redis-server
 HELP
   fi
-  if ! compiler; then
+  if lacks_compiler; then
     missing=1
     cat >&2 <<'HELP'
 missing: a C compiler with the C library's headers (the race detector needs it).
@@ -117,6 +119,13 @@ HELP
   [ -z "$missing" ]
 }
 
+if ! command -v go >/dev/null; then
+  echo "missing: Go. See https://go.dev/doc/install" >&2
+  exit 1
+fi
+GOFLAGS="$(go env GOFLAGS)$race_flags"
+export GOFLAGS
+source scripts/goflags.sh
 setup
 export GOWORK="$PWD/go.work"
 histories=
@@ -158,9 +167,13 @@ P=${P:-$(((cpus * 3 + 1) / 2))}
 echo "$(go version), $cpus processors, -p $P"
 "$HOLDFAST_REDIS_SERVER" --version
 
-source scripts/goflags.sh
-
-echo "build and test with the race detector"
+in_fake_time=(./integration/simulation/{primitives,bubble,link,server})
+if has_race_detector; then
+  echo "build and test with the race detector"
+else
+  echo "build and test without the race detector; -race adds it"
+  [ -z "$histories" ] || all=$(go list "${in_fake_time[@]}")$'\n'$all
+fi
 # Start the slowest packages first, so that they do not finish long after the rest.
 # go test starts packages in the order of its arguments.
 longest='/(primitives|integration/(topologies|simulation))$'
@@ -181,10 +194,12 @@ if [ "$P" -lt "$cpus" ]; then # -p slows compiling down, too
 fi
 status=0 # a failure doesn't hide the results of the later runs
 go test -count=1 -timeout "${TIMEOUT:-20m}" -p "$P" "${pkgs[@]}" "$@" || status=$?
-if [ -n "$histories" ]; then
+if [ -n "$histories" ] && has_race_detector; then
   echo "the primitives in fake time, without the race detector"
-  go test -race=false -count=1 -timeout "${TIMEOUT:-20m}" ./integration/simulation/{primitives,bubble,link,server} "$@" || status=$?
-  echo "some histories, with the race detector"
+  go test -race=false -count=1 -timeout "${TIMEOUT:-20m}" "${in_fake_time[@]}" "$@" || status=$?
+fi
+if [ -n "$histories" ]; then
+  echo "some histories"
   go test -count=1 -timeout "${TIMEOUT:-20m}" ./integration/simulation -run '^TestFixedHistories$' "$@" || status=$?
 fi
 if [ "${CI:-}" != true ] && [ -n "$histories" ]; then

@@ -22,7 +22,10 @@ parts=(lint test failovers topologies integration redisson compat install newest
 
 part_lint() { step "lint" scripts/lint.sh; }
 
-part_test() { step "test" scripts/test.sh; }
+part_test() {
+  step "test" scripts/test.sh -race
+  step "test without a C compiler" env -u GOFLAGS CC=no-compiler scripts/test.sh
+}
 
 long_test() { step "flakes" scripts/flakes.sh ${RUN:+-run "$RUN"}; }
 
