@@ -1,6 +1,7 @@
 package topologies
 
 import (
+	"context"
 	"strconv"
 	"strings"
 	"sync"
@@ -37,6 +38,20 @@ func TestKvrocks(t *testing.T) {
 	t.Run("PermitsCountOnce", func(t *testing.T) { t.Parallel(); p.PermitsCountOnce(t) })
 	t.Run("Ping", func(t *testing.T) { require.NoError(t, p.Connect(t).Ping(t.Context())) }) // it claims to be Redis 4.0.0
 	t.Run("Listing", func(t *testing.T) { t.Parallel(); testListingSeeks(t, kvrocks(t, "no")) })
+	t.Run("FormerPrimary", func(t *testing.T) { // its HELLO calls a replica "slave"
+		t.Parallel()
+		p := kvrocks(t, "no")
+		rdb := p.Endpoint.Client()
+		defer rdb.Close()
+		l := p.Connect(t).Lock("n")
+		require.NoError(t, l.Do(t.Context(), func(context.Context) error { return nil }))
+		primary := kvrocks(t, "no")
+		host, port, _ := strings.Cut(primary.Addrs[0], ":")
+		require.NoError(t, rdb.Do(t.Context(), "slaveof", host, port).Err())
+		_, err := l.IsLocked(t.Context())
+		require.ErrorIs(t, err, holdfast.ErrUnavailable)
+		require.ErrorContains(t, err, "has become a replica")
+	})
 	t.Run("ListingInACluster", func(t *testing.T) {
 		t.Parallel()
 		p := kvrocks(t, "no", "--cluster-enabled", "yes")

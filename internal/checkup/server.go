@@ -51,7 +51,9 @@ func (s server) mode() string {
 	return cmp.Or(s.info["redis_mode"], s.info["server_mode"], s.hello["mode"])
 }
 
-func (s server) isReplica() bool { return s.info["role"] == "slave" || s.hello["role"] == "replica" }
+func (s server) isReplica() bool {
+	return s.info["role"] == "slave" || s.hello["role"] == "replica" || s.hello["role"] == "slave"
+}
 
 // unknown returns the result of a check for which INFO has no answer. byHand is a command that has one.
 func (s server) unknown(name Name, byHand string) Check {

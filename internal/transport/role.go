@@ -64,7 +64,7 @@ func roleOf(hello *redis.Cmd) role {
 		return roleHidden
 	case err != nil:
 		return roleUnknown
-	case told == "replica":
+	case told == "replica", told == "slave": // the latter is from Kvrocks
 		return roleReplica
 	case told == "master":
 		return rolePrimary
