@@ -36,6 +36,7 @@ var rejectedPrefixes = []string{
 	"ERR Error compiling script", "ERR This instance has cluster support disabled", "ERR DB index is out of range",
 	"ERR SELECT is not allowed in cluster mode", "ERR invalid password", "ERR AUTH <password> called without",
 	"ERR Client sent AUTH",
+	"ERR bad lua script", // from a proxy that checks a script before it forwards it
 }
 
 // temporaryPrefixes are the error replies during a failover, a restart, resharding or another client's slow

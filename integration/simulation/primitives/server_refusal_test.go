@@ -2,6 +2,7 @@ package primitives
 
 import (
 	"context"
+	"maps"
 	"net"
 	"path"
 	"sync/atomic"
@@ -129,5 +130,27 @@ func TestPersistentUnknownErrorFailsTheCall(t *testing.T) {
 		time.Sleep(commandTimeout)
 		require.Equal(s, "3", bubble.Val(s, s.Admin.Get(s.Ctx, "permits")))
 		require.Empty(s, s.keys("lock"))
+	})
+}
+
+// A proxy that checks scripts replies with this before it forwards one.
+const badScript = "ERR bad lua script for redis cluster, all the keys that the script uses should be passed using the KEYS array"
+
+func TestEveryKindFailsAtOnceIfAProxyRejectsItsScript(t *testing.T) {
+	calls := maps.Clone(blockingCalls)
+	calls["read"] = holding(func(c *holdfast.Client) holdfast.Locker { return c.RWLock(lockName).Read() })
+	calls["semaphore"] = func(ctx context.Context, c *holdfast.Client, _ func()) error {
+		return c.Semaphore(lockName).Acquire(ctx, 1)
+	}
+	calls["latch"] = func(ctx context.Context, c *holdfast.Client, _ func()) error { return c.Latch(lockName).Await(ctx) }
+	playEach(t, 1, calls, func(s scene, call blockingCall) {
+		p, c := s.ConnectVia()
+		p.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.Refusal(badScript)})
+		began := time.Now()
+		err := call(s.timeout(time.Minute), c, func() {})
+		require.ErrorIs(s, err, holdfast.ErrDenied)
+		require.ErrorContains(s, err, "bad lua script")
+		require.NotErrorIs(s, err, holdfast.ErrUncertain)
+		require.Less(s, time.Since(began), bubble.Moment)
 	})
 }
