@@ -149,6 +149,7 @@ func newClient(rdb redis.UniversalClient, owned io.Closer, sentinels checkup.Sen
 	s.QueueLogs()
 	set.combineObservers()
 	s.ClientID = set.label + "/" + uuid.NewString()
+	s.OwnsTransport = owned != nil
 	s.Tasks = task.NewGroup()
 	var hub *pubsub.Hub // needs the transport, which calls it only after a command
 	wire := transport.New(rdb, transport.Config{

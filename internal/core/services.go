@@ -37,6 +37,8 @@ type Services struct {
 	Checks *watchdog.Watchdog
 	// Numbered sends the operations that must run at most once.
 	Numbered *numbered.Client
+	// OwnsTransport means that only the client itself can close its go-redis client.
+	OwnsTransport bool
 	// Lease is the lease of auto-renewed holds.
 	Lease time.Duration
 	// FairTimeout is how long Redis keeps the ticket of a waiter that has no maximum wait.
@@ -73,6 +75,8 @@ type Services struct {
 
 	handles sync.Map // handle being resumed -> channel that is closed afterwards
 	omitted omittedErrors
+
+	releaseFoundClosed atomic.Bool // see NoteReleaseError
 
 	lastOverdueCheck atomic.Pointer[time.Time] // see StartCheck
 }

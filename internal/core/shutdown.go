@@ -87,6 +87,12 @@ func (s *Services) Drain(ctx context.Context, site hold.CallSite) error {
 		s.WarnAboutCode(site, "holdfast: Shutdown can't release the holds, because its context had already ended: "+
 			"pass a fresh one, such as context.Background(), when the work has finished", "locks", left.Locks, "permits", left.Permits, "asked", site)
 	}
+	s.NoteReleaseError(failed)
+	wasClosedFirst := s.releaseFoundClosed.Load() && (failed != nil || !isIdle)
+	if wasClosedFirst {
+		s.WarnAboutCode(site, "holdfast: the go-redis client was closed before Shutdown, so the holds are left to expire: "+
+			"call Shutdown first, and then close the go-redis client", "asked", site)
+	}
 	switch {
 	case isIdle:
 		return failed
@@ -95,11 +101,30 @@ func (s *Services) Drain(ctx context.Context, site hold.CallSite) error {
 			errs.ErrUncertain, errs.Quote(slices.Min(left.Running))))
 	case failed != nil && s.requestsInFlight() <= left.Locks: // failed names these locks
 		return failed
+	case wasClosedFirst:
+		return errors.Join(failed, errClosedFirst(ctx))
 	case ctx.Err() != nil:
 		return errors.Join(failed, fmt.Errorf("%w: a request is still in flight, and anything that it holds is left to expire: %w",
 			errs.ErrUncertain, script.ReleaseContextError(ctx)))
 	}
 	return errors.Join(failed, fmt.Errorf("%w: a request has no reply yet; what it holds is left to expire", errs.ErrUncertain))
+}
+
+// NoteReleaseError records whether a release has failed because the user had closed the go-redis client. Drain can't tell
+// that from the releases that it makes itself: an Unlock, a leader or a canceled call may have made the only one.
+func (s *Services) NoteReleaseError(err error) {
+	if !s.OwnsTransport && errors.Is(err, script.ErrTransportClosed) {
+		s.releaseFoundClosed.Store(true)
+	}
+}
+
+// errClosedFirst returns the error of a Drain whose releases can't be sent.
+func errClosedFirst(ctx context.Context) error {
+	err := fmt.Errorf("%w: the go-redis client was closed before Shutdown, so the holds are left to expire", errs.ErrUncertain)
+	if ctx.Err() != nil {
+		return fmt.Errorf("%w: %w", err, script.ReleaseContextError(ctx))
+	}
+	return err
 }
 
 func remainderOf(registries []Registry) (sum Remainder) {

@@ -18,6 +18,8 @@ var (
 	ErrWrongType = errors.New("the key holds another type")
 	// ErrMisconfigured means that a reply would be temporary, but that retries won't change it for this client.
 	ErrMisconfigured = errors.New("the client's settings don't fit the server")
+	// ErrTransportClosed means that somebody has closed the go-redis client.
+	ErrTransportClosed = fmt.Errorf("%w: the underlying go-redis client was closed", errs.ErrClosed)
 )
 
 // IsWrongType reports whether err matches ErrWrongType.

@@ -184,7 +184,7 @@ func wrapError(err error) error {
 	}
 	switch {
 	case errors.Is(err, redis.ErrClosed):
-		return fmt.Errorf("%w: the underlying go-redis client was closed: %w", errs.ErrClosed, err)
+		return fmt.Errorf("%w: %w", script.ErrTransportClosed, err)
 	case isMisconfigured(err):
 		return wrapMisconfigured(err)
 	case hasReplyPrefix(err, "READONLY") && !isBlamedOnSentinel(err):
