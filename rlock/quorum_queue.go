@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/task"
@@ -47,8 +48,9 @@ var queues = struct {
 
 // queuedCaller is one call in a quorumQueue.
 type queuedCaller struct {
-	queue *quorumQueue
-	wake  chan struct{} // signals that it has got or lost the turn
+	queue    *quorumQueue
+	wake     chan struct{} // signals that it has got or lost the turn
+	callSite hold.CallSite
 
 	// Guarded by queues.mu.
 
@@ -59,8 +61,12 @@ type queuedCaller struct {
 }
 
 // joinQueue adds a call to the queue for key. roundTrip is the current estimate for a majority.
-func joinQueue(ctx context.Context, key queueKey, roundTrip time.Duration, useBy time.Time) *queuedCaller {
-	c := &queuedCaller{Caller: sched.Caller{Deadline: sched.DeadlineOf(ctx, time.Now(), useBy)}, wake: make(chan struct{}, 1)}
+func joinQueue(ctx context.Context, key queueKey, roundTrip time.Duration, opts *hold.Options) *queuedCaller {
+	c := &queuedCaller{
+		Caller:   sched.Caller{Deadline: sched.DeadlineOf(ctx, time.Now(), opts.UseBy)},
+		wake:     make(chan struct{}, 1),
+		callSite: opts.CallSite,
+	}
 	queues.mu.Lock()
 	defer queues.mu.Unlock()
 	q := queues.byKey[key]
@@ -208,7 +214,7 @@ func (q *quorumQueue) lastRefusal() error {
 // refusalLocked returns the last refusal, with a note while a caller of this queue holds the lock.
 func (q *quorumQueue) refusalLocked() error {
 	if busy, ok := errors.AsType[*errs.NotAcquiredError](q.refusal); ok && busy.Note == "" && q.holder != nil {
-		return errs.WithNote(q.refusal, lock.HeldByThisProcess)
+		return errs.WithNote(q.refusal, lock.HeldByThisProcess(q.holder.callSite))
 	}
 	return q.refusal
 }

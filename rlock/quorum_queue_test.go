@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast/internal/hold"
 )
 
 func TestQuorumQueuePassesOverNearDeadlines(t *testing.T) {
@@ -15,10 +17,10 @@ func TestQuorumQueuePassesOverNearDeadlines(t *testing.T) {
 		join := func(timeout time.Duration) *queuedCaller {
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
-			return joinQueue(ctx, key, 5*time.Millisecond, time.Time{})
+			return joinQueue(ctx, key, 5*time.Millisecond, new(hold.Options))
 		}
 		first, hurried, lessHurried := join(time.Hour), join(100*time.Millisecond), join(101*time.Millisecond)
-		unlimited := joinQueue(t.Context(), key, 5*time.Millisecond, time.Time{})
+		unlimited := joinQueue(t.Context(), key, 5*time.Millisecond, new(hold.Options))
 		time.Sleep(90 * time.Millisecond)
 		order := []*queuedCaller{first, unlimited, lessHurried, hurried}
 		for i, next := range order {
@@ -37,7 +39,7 @@ func TestQuorumQueueIsRemovedAfterAHoldWithoutUnlock(t *testing.T) {
 			defer queues.mu.Unlock()
 			return queues.byKey[key] != nil
 		}
-		winner := joinQueue(t.Context(), key, time.Millisecond, time.Time{})
+		winner := joinQueue(t.Context(), key, time.Millisecond, new(hold.Options))
 		winner.reportHold(nil)
 		winner.reportVote(vote{won: true, replies: []memberReply{{index: 0}}})
 		winner.leave()

@@ -45,7 +45,7 @@ func (l *QuorumLock) enqueue(ctx context.Context, c *compositeCall) *queuedCalle
 		trips[i] = m.roundTrip()
 	}
 	slices.Sort(trips)
-	return joinQueue(ctx, l.queueKey, trips[l.need-1], c.opts.UseBy)
+	return joinQueue(ctx, l.queueKey, trips[l.need-1], &c.opts)
 }
 
 // holdsMember reports whether the caller holds a member. It must not queue then: the callers before it may be

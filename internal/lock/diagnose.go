@@ -130,8 +130,11 @@ const (
 		"if the call is nested in the latest hold, use that hold's Context(); ignore this if goroutines are taking turns inside the earlier hold"
 )
 
-// HeldByThisProcess is the note of a busy error that a hold of the caller's own client has caused.
-const HeldByThisProcess = "this process holds the lock: if this call is nested in that hold, it needs the hold's Context()"
+// HeldByThisProcess returns the note of a busy error that a hold of the caller's own client has caused. The line at which that
+// hold was taken also shows a missing Unlock.
+func HeldByThisProcess(taken hold.CallSite) string {
+	return "this process holds the lock: if this call is nested in that hold, it needs the hold's Context(); the hold was taken at " + taken.String()
+}
 
 // deadlockHintLocked explains why a call may have been blocked by its own hold. It returns "" if the client has no hold.
 func (e *entry) deadlockHintLocked(scope *owner.Scope) string {
@@ -140,7 +143,7 @@ func (e *entry) deadlockHintLocked(scope *owner.Scope) string {
 	}
 	g := e.liveEnclosingLocked(scope)
 	if g == nil {
-		return HeldByThisProcess
+		return HeldByThisProcess(e.grants.first().callSite)
 	}
 	return fmt.Sprintf("this call's context derives from the hold of %s taken at %s, not from the latest one, taken at %s: "+
 		"if this call is nested in the latest hold, use that hold's Context()",

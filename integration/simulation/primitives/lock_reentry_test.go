@@ -84,7 +84,8 @@ func TestSelfDeadlockIsLogged(t *testing.T) {
 
 // If all locks are taken in one helper, no line tells a nested call from another request. So the error has to.
 func TestBusyErrorSaysThatThisProcessHoldsTheLock(t *testing.T) {
-	const hint = "this process holds the lock: if this call is nested in that hold, it needs the hold's Context()"
+	const hint = "this process holds the lock: if this call is nested in that hold, it needs the hold's Context(); " +
+		"the hold was taken at primitives/lock_reentry_test.go:"
 	eachKind(t, func(s scene, k *trial) {
 		require.NoError(s, k.ours.Do(s.Ctx, func(context.Context) error {
 			for _, wait := range []time.Duration{0, 3 * time.Second} {
@@ -95,6 +96,19 @@ func TestBusyErrorSaysThatThisProcessHoldsTheLock(t *testing.T) {
 			}
 			return nil
 		}, rlock.Wait(3*time.Second)))
+	})
+}
+
+func TestBusyErrorNamesTheLineOfAHoldThatItsOwnerHasLeft(t *testing.T) {
+	play(t, func(s scene) {
+		l, ctx := plainSide(s.Connect()), as(s, "forgetful")
+		_, _, line, _ := runtime.Caller(0)
+		s.must(l.Lock(ctx))
+		s.must(l.Lock(ctx))
+		require.NoError(s, l.Unlock(ctx))
+		for _, wait := range []time.Duration{0, 50 * time.Millisecond} {
+			require.ErrorContains(s, l.Do(as(s, "other"), nothing, rlock.Wait(wait)), fmt.Sprint("lock_reentry_test.go:", line+1))
+		}
 	})
 }
 
