@@ -12,17 +12,17 @@ import (
 
 type unlockCmd struct {
 	Force bool   `required:"" help:"Confirm that the lock is to be taken from its holder. Only a holder can release a lock normally."`
-	JSON  bool   `name:"json" help:"Print one JSON object with the fields opened and before (the previous state)."`
+	JSON  bool   `name:"json" help:"Print one JSON object with the fields opened and before (the state just before the release)."`
 	Name  string `arg:"" type:"name" help:"Name of the lock."`
 }
 
 // Help returns the text that kong prints below the summary.
 func (unlockCmd) Help() string {
-	return `Releases the lock NAME, whatever its kind and whoever holds it, wakes its waiters, and prints the removed holders. It does not ask for confirmation. If the service uses WithPrefix, pass --prefix or the full key.
+	return `Releases the lock NAME, whatever its kind and whoever holds it, wakes its waiters, and prints the holders that it saw just before. On a busy name the lock may have passed on meanwhile, so the command can remove a later holder than it prints, or none. It does not ask for confirmation. If the service uses WithPrefix, pass --prefix or the full key.
 
 Make sure that the holder is dead first. A live holder notices only within a third of its client's lease, and until then runs concurrently with the next holder.
 
-If your ACL permissions allow releasing the lock but not inspecting it, the removed holders are not printed, and a fair lock's waiters notice the release only by polling.
+If your ACL permissions allow releasing the lock but not inspecting it, the holders are not printed, and a fair lock's waiters notice the release only by polling.
 
 Exit codes: 0 if the lock was released; 1 if nothing was released, because the lock was free or its holder changed meanwhile; 64 for a usage error, or if NAME is not a lock (nothing is changed); 69 if Redis did not reply; 77 if ` + deniedHelp + `.
 
@@ -66,6 +66,7 @@ func (c *unlockCmd) Run(p *program) error {
 				}
 				fmt.Fprintf(p.stdout, "removed holder: %s, %s, id %s\n", h, formatTTL(h.TTL, true), escape(h.Owner))
 			}
+			fmt.Fprintln(p.stdout, "note: this was the holder just before the release; on a busy name the lock may have passed on, and the next holder was removed instead")
 		}
 		return c.result(opened, before.HolderCount > 0, err)
 	})

@@ -30,6 +30,7 @@ func TestUnlockReleasesEveryKindOfLock(t *testing.T) {
 			code, stdout, stderr := holdfastCall(t, "unlock", "--force", lockName(t))
 			require.Zero(t, code, stderr)
 			require.Contains(t, stdout, hold.Owner())
+			require.Regexp(t, `^released .*\nremoved holder: .*\nnote: .*just before.* may have passed on.*\n$`, stdout)
 			requireFree(t, lockName(t))
 			code, _, stderr = holdfastCall(t, "unlock", "--force", lockName(t))
 			require.Equal(t, exitFailed, code)
