@@ -13,12 +13,14 @@ var (
 	errInterval = errors.New("@every needs a duration of at least 1s in the units s, m and h, such as 90s or 24h")
 	errWrapped  = errors.New("write the fields without the cron(…) of AWS, and @every 5m for its rate(5 minutes)")
 	errTrailing = errors.New("something follows the fields; omit the user and command of a crontab, and put a zone first, as in CRON_TZ=Europe/Berlin")
+	errSpaces   = errors.New(`a space ends a field; remove the spaces around "-", "/" and ",", as in MON-FRI, */5 or 1,15`)
 	errComment  = errors.New("the comment looks like part of a weekday such as MON#1; remove the space before #, or add a space after it")
 )
 
 var (
-	occurrence = regexp.MustCompile(`^#[1-5Ll]$`)
-	pathOrZone = regexp.MustCompile(`/[A-Za-z]`) // a step is a number
+	occurrence     = regexp.MustCompile(`^#[1-5Ll]$`)
+	spacedOperator = regexp.MustCompile(` ?([-/,]) ?`)
+	pathOrZone     = regexp.MustCompile(`/[A-Za-z]`) // a step is a number
 )
 
 // timetable is a parsed expression.
@@ -72,13 +74,22 @@ func parseUpToComment(expression string) (timetable, error) {
 	}
 	f, err := newFields(zonePrefix, words)
 	if err != nil {
-		return timetable{}, err
+		return timetable{}, blameSpaces(words, err)
 	}
 	spec, err := f.compile()
 	if err != nil {
-		return timetable{}, f.withAWSHint(err)
+		return timetable{}, blameSpaces(words, f.withAWSHint(err))
 	}
 	return timetable{next: calendar{spec, zone}.next, ambiguity: f.ambiguity(spec)}, nil
+}
+
+// blameSpaces returns errSpaces if spaces seem to have split a field of an invalid expression, and otherwise err.
+func blameSpaces(words []string, err error) error {
+	joined := strings.Fields(spacedOperator.ReplaceAllString(strings.Join(words, " "), "$1"))
+	if len(joined) < len(words) && len(joined) >= leastFields {
+		return errSpaces
+	}
+	return err
 }
 
 func parseInterval(duration string, zone *time.Location) (timetable, error) {

@@ -52,7 +52,9 @@ type TLS struct {
 
 const (
 	forms        = "write redis://host:6379/0, rediss://…, unix://…, redis+sentinel://… or redis+cluster://…"
-	escapeAdvice = "escape special characters of the password, such as %23 for #, %2F for /, %3F for ?, %40 for @ and %25 for %"
+	escapeAdvice = "escape special characters of the password, such as %23 for #, %2F for /, %3F for ?, %40 for @ and %25 for %; " + slipAdvice
+	// slipAdvice quotes nothing and has no condition, because a password can look like a comment or a variable.
+	slipAdvice = "or the URL may end in a comment, or contain an unexpanded variable"
 )
 
 func invalid(format string, args ...any) error { return errs.Invalid("Redis URL "+format, args...) }
@@ -200,7 +202,7 @@ func (u *URL) addHost(text string) error {
 	}
 	match := hostAndPort.FindStringSubmatch(text)
 	if match == nil {
-		return invalid("has an invalid host or port: %s", advice)
+		return invalid("has an invalid host or port: %s; %s", advice, slipAdvice)
 	}
 	host := cmp.Or(match[2], "localhost")
 	if match[1] != "" {

@@ -67,6 +67,9 @@ func TestURLLeadsWhereItSays(t *testing.T) {
 
 // In these URLs, "secret" is a password or may be part of one.
 var refused = map[string]string{
+	"redis://:secret@db:6379 # secret":                     "may end in a comment",
+	"redis://:${secret}@db":                                "an unexpanded variable",
+	"redis://${secret}:6379":                               "an unexpanded variable",
 	"redis://:#secret@db:6380":                             "escape special characters of the password",
 	"redis://:123#secret@db":                               "escape special characters of the password",
 	"redis://:/secret@db":                                  "escape special characters of the password",
