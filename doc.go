@@ -10,8 +10,8 @@
 //
 // # Open a client
 //
-// Create one [Client] per process: with [Open] from a URL, or with [New] from a go-redis client. A name is a Redis key, so it
-// needs a prefix that no data has.
+// Create one [Client] per process: with [Open] from a URL, or with [New] from a go-redis client. Names are Redis keys:
+// choose a prefix that your data doesn't use.
 //
 //	client, err := holdfast.Open("redis://localhost:6379", holdfast.WithPrefix("locks:"), holdfast.WithoutReleaseErrors())
 //	if err != nil {

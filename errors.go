@@ -100,12 +100,12 @@ var ErrInvalid = errs.ErrInvalid
 var ErrNoOwner = errs.ErrNoOwner
 
 // ErrReentry means that the owner already holds a lock that isn't reentrant. If the call comes from another goroutine
-// that should wait like any other caller, give that goroutine its own [WithOwner].
+// that should wait like any other caller, give that goroutine its own owner, as [WithOwner] describes.
 var ErrReentry = errs.ErrReentry
 
 // ErrUpgrade means that the holder of a read lock requested the write lock, which would deadlock. Release the read hold
 // first, or acquire the write lock from the start. If the call comes from a goroutine that the reader doesn't wait for,
-// give that goroutine its own [WithOwner].
+// give that goroutine its own owner, as [WithOwner] describes.
 var ErrUpgrade = errs.ErrUpgrade
 
 // ErrClosed means that the client, or its go-redis client, was closed. Stop in this order: finish the work, call

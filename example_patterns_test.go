@@ -192,7 +192,7 @@ func ExampleAtLeast_cooldown() {
 }
 
 // A goroutine that replaces an @Async method needs its own owner. With context.WithoutCancel alone it would re-enter
-// the locks of its caller, and run beside it.
+// the locks of its caller, and run beside it. With WithOwner alone, the caller's release would cancel its call.
 func ExampleWithOwner_goroutine() {
 	client := exampleClient()
 	defer client.Close()
@@ -203,7 +203,7 @@ func ExampleWithOwner_goroutine() {
 		_, err := lock.TryLock(own)
 		fmt.Println("the goroutine must wait:", errors.Is(err, holdfast.ErrNotAcquired))
 		go func() {
-			done <- lock.Do(own, func(context.Context) error { balance += 5; return nil })
+			done <- lock.Do(own, func(context.Context) error { balance += 5; return nil }, holdfast.Wait(time.Minute))
 		}()
 		balance -= 30
 		return nil

@@ -196,7 +196,7 @@ func WithoutReports() Option {
 // for longer than the maximum backoff before a retry.
 //
 // Pass Hold.Context to nested calls, or a cycle isn't broken. A goroutine with that context counts as part of the hold,
-// so give it its own [WithOwner] if the holder doesn't wait for it.
+// so if the holder doesn't wait for that goroutine, give it its own owner, as [WithOwner] describes.
 func WithDeadlockBreaking() Option {
 	return validOption(func(s *settings) { s.breakDeadlocks = true })
 }

@@ -420,14 +420,14 @@ func checkContext(ctx context.Context, call string) error {
 // Keep the default, except in these two cases:
 //
 //   - Use 0 if many clients, each below the rate, can together saturate their Redis. INFO commandstats shows whether
-//     scripts take most of its processor at your peak. That bridges an overload of about 20 s. In a longer overload, a
+//     scripts take most of its processor at your peak. That bridges only a short overload. In a long overload, a
 //     large fleet is served less and less, and sometimes hardly at all. The clients also shed most calls without need
 //     if something else makes Redis slow. Don't use 0 if the round trip can reach a fifth of the deadline: most calls
 //     may then be shed for a minute or more.
 //   - Use a rate above your peak, or math.MaxInt, if one client exceeds 500 calls per second on a Redis that others
 //     slow down. All calls may then miss their deadlines if the client itself overloads Redis.
 //
-// The [benchmarks] say what shedding achieves, and where it falls short.
+// The [benchmarks] say what shedding achieves, for how long, and where it falls short.
 //
 // [benchmarks]: https://github.com/holdfast-go/holdfast/blob/main/docs/benchmarks.md#load-shedding
 func WithLoadSheddingAbove(callsPerSecond int) Option {

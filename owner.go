@@ -18,8 +18,21 @@ import (
 // Don't mix the two styles. A call made with the context of another lock's hold is not a call by the explicit owner,
 // so it can deadlock on a lock that the owner holds.
 //
-// The new owner inherits neither the owner nor the holds of ctx. So use WithOwner(ctx) in a goroutine that must wait
-// for its caller's locks instead of re-entering them. context.WithoutCancel isn't enough, because it keeps the holds.
+// # In a goroutine
+//
+// The new owner inherits neither the owner nor the holds of ctx, but it is still canceled with ctx. A goroutine that must
+// wait for its caller's lock, instead of re-entering it, therefore needs both WithOwner and context.WithoutCancel:
+//
+//	own := holdfast.WithOwner(context.WithoutCancel(ctx))
+//	go func() {
+//		if err := lock.Do(own, work, holdfast.Wait(time.Minute)); err != nil {
+//			log.Print(err)
+//		}
+//	}()
+//
+// With WithOwner alone, the caller's release would cancel the goroutine's call, and work would never run. With WithoutCancel
+// alone, the goroutine would keep the caller's holds, and re-enter the lock. WithoutCancel also drops the deadline of ctx, so
+// pass [Wait], and check the error.
 func WithOwner(ctx context.Context) context.Context { return owner.With(ctx, owner.New()) }
 
 // WithOwnerID is like [WithOwner], but the caller chooses the owner ID, which corresponds to Redisson's thread ID.

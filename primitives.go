@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-go/holdfast/rsemaphore"
 )
 
-// Lock returns the reentrant lock with the given name, and doesn't acquire it. Its Do, Lock and TryLock do. It is compatible
-// with Redisson's RLock.
+// Lock returns the reentrant lock with the given name, and doesn't acquire it. Call Do, Lock or TryLock to acquire it.
+// The lock is compatible with Redisson's RLock.
 //
 //	err := client.Lock("order:42").Do(ctx, func(ctx context.Context) error {
 //		return ship(ctx, order) // ctx is canceled if the lock is lost
@@ -46,7 +46,8 @@ func (c *Client) FencedLock(name string, opts ...rlock.LockOption) *rlock.Fenced
 // Its waiters poll with the backoff b instead of using pub/sub. A nil b means the zero
 // [rlock.ExponentialBackoff], which starts at 1 ms and doubles up to 128 ms.
 //
-// Use it only where Redis has no pub/sub. Its waiters can starve, so otherwise use [Client.Lock].
+// Use it only where SUBSCRIBE closes the connection, or is missing while PUBLISH works, as behind some proxies. Its waiters
+// can starve, so otherwise use [Client.Lock]. A Lock also serves its waiters better where the ACL only denies the channels.
 func (c *Client) SpinLock(name string, b rlock.Backoff, opts ...rlock.LockOption) *rlock.SpinLock {
 	return rlock.NewSpinLock(c.services, name, b, opts...)
 }

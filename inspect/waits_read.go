@@ -119,7 +119,7 @@ func Announce(s *core.Services, c report.Cycle, now int64) error {
 	if c[0].Waiter.Breakable {
 		victim = d.Steps[0].Label()
 	}
-	const hint = "if one of these calls runs in a goroutine that its holder doesn't wait for, give it its own owner with WithOwner"
+	const hint = "if one of these calls runs in a goroutine that its holder doesn't wait for, give it its own owner with WithOwner(context.WithoutCancel(ctx))"
 	s.Log.ErrorContext(repeat.AtLine(w.Where), "holdfast: deadlock", "name", w.Name, "cycle", d.String(), "victim", victim, "hint", hint)
 	s.EmitLater(DeadlockFound{
 		Subject:  hold.Subject{Name: w.Name, Kind: w.Kind, Permits: 1, Context: context.Background()},

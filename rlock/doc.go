@@ -39,37 +39,9 @@
 //   - The queue takes a watcher, such as holdfast watch, for a Redisson waiter, and briefly leaves the lock free for
 //     it. So a watcher slows a saturated lock a little.
 //
-// # Time slices
+// A client's turn lasts for a time slice, in which the client passes the lock among its own callers. The slice is shorter while
+// Redisson contends for the lock. [Guarantees] has its length, what it costs other callers, and how many callers one name can
+// serve.
 //
-// A client's turn lasts for a time slice of 20 round trips, between 10 and 200 ms. In that time the client passes the lock
-// among its callers without releasing it in Redis. A plain lock with [Lease] or an explicit owner passes up to three times
-// in a slice, to callers that weren't passed over. Otherwise, and always for a write lock, it passes only in a backlog: to a caller
-// without an owner that has waited longer than a slice. The waiting clients share 300 ms for all this: a client that joined the
-// queue in tenth place passes such a lock for at most 30 ms.
-//
-// The price is that other callers wait for up to four holds, or for a slice and its last hold, for each client ahead of them. So
-// on a saturated name, short waits fail more often, and a [MultiLock] waits longer.
-//
-// # What one name can serve
-//
-// When callers queue for one name, each takes its hold time plus about this many round trips:
-//
-//	                           within a time slice   otherwise
-//	Lock, SpinLock             less than one         up to two
-//	Lock with Lease or owner   one, if it passes     two
-//	write lock                 one, in a backlog     two or three, and the read phase
-//	FencedLock                 one                   two
-//	FairLock                                         two
-//	MultiLock                  as its members        two or three
-//	QuorumLock                                       two or three
-//
-// The right column also applies:
-//
-//   - with [AtLeast]
-//   - with an explicit owner, unless the lock is a plain Lock
-//   - with holdfast.WithReplicas, except to a FencedLock
-//   - to a Lock with holdfast.WithStringLocks
-//   - to a SpinLock or FencedLock with Lease
-//   - to a hold whose lease is shorter than an earlier lease or Extend of the slice
-//   - usually, to the last waiting writer of a client
+// [Guarantees]: https://github.com/holdfast-go/holdfast/blob/main/docs/reliability.md#time-slices
 package rlock

@@ -63,9 +63,11 @@ type Locker interface {
 	Unlock(ctx context.Context) error
 
 	// ForceUnlock releases the lock regardless of who holds it. It reports whether it removed a
-	// holder or a reservation (see AtLeast). It removes only the holder that it has just read, so it
-	// returns false if the lock passes on meanwhile. A holder in this client loses its hold
-	// immediately. Holders in other clients notice the loss within a third of their client's lease.
+	// holder or a reservation (see AtLeast). A holder in this client loses its hold immediately.
+	// Holders in other clients notice the loss within a third of their client's lease.
+	//
+	// ForceUnlock reads the holder ID, and then removes that ID. On a busy name the lock can pass on in
+	// between, with the same holder ID or with a new one. So the call can remove the next holder, or none.
 	//
 	// Errors:
 	//   - ErrInvalid if the key holds another kind of value. The key is left unchanged.

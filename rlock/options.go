@@ -22,7 +22,7 @@ type Option = hold.Option
 // Wait limits the time that an acquisition waits to d. If d is zero or negative, the call doesn't
 // wait. Without this option, TryLock doesn't wait and Lock waits until its context is done.
 //
-// Give d a unit. Wait(5) is 5 ns, so the error of a busy lock asks about any d below a millisecond.
+// Give d a unit: Wait(5) is 5 ns. If d is positive but below a millisecond, the error of a busy lock suggests a missing unit.
 //
 // A call can take longer than d:
 //   - If Redis is unresponsive, a call that waits takes at least 500 ms, and may return up to

@@ -21,10 +21,12 @@
 // hold. A pause between its attempts, such as 100 ms, admits the readers that get notifications.
 //
 // A write phase is one write hold, unless its client has a backlog. Then the phase lasts for up to a time slice (see
-// package rlock), in which the client passes the lock to its writers that have already waited longer than a slice.
+// [time slices]), in which the client passes the lock to its writers that have already waited longer than a slice.
 // Those writers have the same Hold.Owner. Readers wait for that slice and its last hold, so their short waits fail more
 // often. A downgrade ends the phase. Clients with writers take turns as for a plain lock.
 //
 // Redisson doesn't follow these rules. Its readers acquire the lock while a holdfast writer waits, and waiters notice
 // its downgrade only by polling. The watchdog of a Redisson 3.x reader also keeps the holds of a dead reader alive.
+//
+// [time slices]: https://github.com/holdfast-go/holdfast/blob/main/docs/reliability.md#time-slices
 package rrwlock

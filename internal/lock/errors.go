@@ -177,7 +177,7 @@ func (l *Lock) explain(ctx context.Context, err error) error {
 		return fmt.Errorf("%w: %s, and this lock is not reentrant", errs.ErrReentry, errs.Quote(l.Name()))
 	case errors.Is(err, errs.ErrUpgrade):
 		return fmt.Errorf("%w: %s: the caller has a read hold and would deadlock: release it first, or take the write lock before the read lock; "+
-			"if this is a goroutine that the reader doesn't wait for, give it its own owner with WithOwner", errs.ErrUpgrade, errs.Quote(l.Name()))
+			"if this is a goroutine that the reader doesn't wait for, give it its own owner with WithOwner(context.WithoutCancel(ctx))", errs.ErrUpgrade, errs.Quote(l.Name()))
 	}
 	return err
 }

@@ -1,5 +1,5 @@
 // Package timeouts decides how long a client waits for a reply. New and Open resolve a Set once, and packages dial,
-// transport, checkup and pubsub read it. [Timeouts] has the results for users.
+// transport, checkup and core read it. [Timeouts] has the results for users.
 //
 // A timeout of a reply closes the connection, and the command is retried on another. A call ends independently of that, at
 // its command timeout or its deadline.
