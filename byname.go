@@ -12,18 +12,19 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// ByName returns the client's locks by name. Every call returns the same value.
+// ByName returns the client's [NamedLocks], which locks and unlocks by name. Every call returns the same value.
 func (c *Client) ByName() *NamedLocks { return &c.byName }
 
-// NamedLocks locks and unlocks by name, for interfaces that have no place for a [Hold]. It implements the Locker and
-// TryLocker of certmagic. Prefer [Client.Lock] where you can: only a Hold tells running work that its lock is lost.
+// NamedLocks locks and unlocks by name, for implementing interfaces whose methods can't return or accept a [Hold]. It
+// implements the Locker and TryLocker of certmagic. Prefer [Client.Lock] where you can: only a Hold tells running work
+// that its lock is lost.
 //
 // Each name refers to the [Client.RWLock] of that name. As with a sync.RWMutex, the locks are not reentrant, and any
 // goroutine may unlock them. They are renewed until they are unlocked; canceling the context of Lock doesn't release
 // them.
 //
-// If a lock is lost, other callers of this client still can't lock its name until it is unlocked. So a late Unlock
-// never releases the lock of a later caller.
+// Even if a lock is lost, other callers of this client can't lock that name until the former holder has unlocked it. So
+// a late Unlock never releases the lock of a later caller.
 type NamedLocks struct {
 	client *Client
 	taken  byname.Table

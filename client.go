@@ -56,16 +56,16 @@ func AtLeast(d time.Duration) rlock.Option { return rlock.AtLeast(d) }
 // hangs. See [rlock.AtMost].
 func AtMost(d time.Duration) rlock.Option { return rlock.AtMost(d) }
 
-// Client creates locks and other primitives, and owns what they share: the pub/sub connection, the watchdog that
-// renews leases, and the list of current holds. Create one per process with [New] or [Open]. A Client is safe for
-// concurrent use. Processes that are restored from one snapshot must each create theirs after the restore: with one client ID,
-// they would hold a lock together.
+// Client creates locks and other primitives, and owns what they share: the pub/sub connection, the watchdog that renews
+// leases, and the list of current holds. Create one per process with [New] or [Open]. A Client is safe for concurrent
+// use. If several processes are restored from one snapshot, each must create its Client after the restore. Otherwise
+// they would share a client ID, and could hold the same lock at the same time.
 //
 // The methods that return a primitive, such as Lock and Semaphore, don't contact Redis and never fail. If an
 // argument is invalid, the first call on the primitive returns [ErrInvalid].
 //
-// Names, IDs and other strings are copied if they outlive a call. So the caller may reuse their memory afterwards, as
-// fasthttp and fiber do.
+// The client copies the names, IDs and other strings that it keeps after a call has returned. So the caller may reuse
+// their memory afterwards, as fasthttp and fiber do.
 type Client struct {
 	services *core.Services
 	// No go-redis type may be reachable from here, or every package that uses a Client would take seconds longer to compile.
@@ -85,23 +85,26 @@ type Client struct {
 }
 
 // New returns a Client that uses rdb. It doesn't contact Redis or change rdb. Close rdb after the Client. If a URL can
-// describe your connection, prefer [Open]. Otherwise give rdb the [advised settings], and:
+// describe your connection, prefer [Open]. Otherwise give rdb the [advised settings], and follow these rules:
 //
-//   - TLSConfig, also if your own Dialer does the handshake. Unlike with Open, a TLS connection that the server has
-//     closed goes unnoticed, so a release after a restart may [not report a loss].
-//   - Hooks that wait for the next hook, return its result, and don't retry. A command that a hook abandons may still
-//     run. After a hook's retry, Unlock may overlook a loss, and a quota's Allow can be charged twice.
-//   - No hook that changes keys, because a lock can then have two holders. Use [WithPrefix] instead. Such a hook is
-//     usually logged as an error, but one that copies commands goes undetected.
-//   - For a password that expires, a CredentialsProviderContext that returns a cached token, as in the example.
+//   - For TLS, set TLSConfig, even if your own Dialer does the handshake. Unlike a client from Open, a client from New
+//     doesn't notice that the server has closed a TLS connection. So after a restart of Redis, a release may
+//     [not report a loss] of the lock.
+//   - Each go-redis hook must wait for the next hook and return its result, and must not retry. A command that a hook
+//     abandons may still run. If a hook retries a command, Unlock may overlook that the lock was lost, and a quota's
+//     Allow can be charged twice.
+//   - Don't add a hook that changes keys, because a lock can then have two holders. Use [WithPrefix] instead. The
+//     client usually detects such a hook and logs an error, but it can't detect a hook that changes a copy of the
+//     command.
+//   - If the password expires, set a CredentialsProviderContext that returns a cached token, as in the example.
 //
 // rdb can be a *redis.Client, a failover client or a *redis.ClusterClient. A *redis.Ring is refused, because it moves
 // keys when a shard fails, and a held lock then appears to be free. A *redis.MultiDBClient is unsafe for the same
-// reason, and is logged as an error. For a *redis.AutoPipeliner, pass its underlying client.
+// reason. New accepts it, but logs an error. For a *redis.AutoPipeliner, pass its underlying client.
 //
-// rdb can also be a wrapper. Around a cluster client, it must embed that client or have a method Unwrap()
-// redis.UniversalClient. Some commands go directly to a cluster's node, and miss the wrapper and the cluster client's
-// hooks.
+// rdb can also be a wrapper around a go-redis client. A wrapper around a cluster client must embed that client or have
+// a method Unwrap() redis.UniversalClient. Some commands go directly to a node of the cluster, so they bypass the
+// wrapper and the cluster client's hooks.
 //
 // New returns [ErrInvalid] if rdb is nil or unsupported, or if an option is invalid.
 //
@@ -241,17 +244,18 @@ func (c *Client) Logger() *slog.Logger { return c.logger }
 // Resume takes over a detached hold, given the handle that Hold.Detach returned in this process or another. A handle
 // can be resumed only once, by a client with the same server, prefix and name mapper. Resume doesn't wait for the lock.
 //
-// The hold keeps its fencing token, and belongs to the explicit owner of ctx, if any. This client renews it, unless
-// [Lease] sets a fixed lease. If one member of a multi lock is lost, the others are released.
+// The hold keeps its fencing token, and belongs to the explicit owner of ctx, if any. This client renews the hold,
+// unless [Lease] sets a fixed lease. If the handle is that of a multi lock and one member has been lost, Resume
+// releases the other members.
 //
-// If ctx is canceled during the call, the handle stays valid, unless the client has another read hold of the lock, or
-// the network delays the canceled command for long.
+// If ctx is canceled during the call, the handle normally stays valid. It can become invalid if this client has another
+// read hold of the same lock, or if the network delays the canceled command for a long time.
 //
 // Errors:
 //
 //   - [ErrInvalid] if handle is not the handle of a lock.
-//   - [ErrNotHeld] and [ErrLost] if the hold has expired or was already resumed, or if this client has another server,
-//     prefix or name mapper than the client that detached the hold.
+//   - [ErrNotHeld] and [ErrLost] if the hold has expired or was already resumed, or if this client's server, prefix or
+//     name mapper differs from that of the client that detached the hold.
 //   - The other errors of TryLock.
 func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option) (*rlock.Hold, error) {
 	opts = hold.CallSiteAt(1).AddTo(opts)
@@ -275,20 +279,24 @@ func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option
 }
 
 // Shutdown releases all holds and closes the client. Waiters get [ErrClosed]. Call it when the process stops, after the
-// work under its locks has finished. Pass a fresh context: with one that has ended, Shutdown releases nothing.
+// work under its locks has finished. Pass a fresh context, because Shutdown releases nothing if ctx is already done.
 //
-// Work that is still running is no longer protected: its context is canceled with [ErrReleased]. The functions of an
-// election, a group, a [Job], [Ensure] and [Client.Idempotent] keep their locks instead. Their contexts are canceled
-// with ErrClosed, and Shutdown waits up to the command timeout for them.
+// Work that is still running is no longer protected: its context is canceled with [ErrReleased]. The exception is a
+// function that is run by an election, a group, a [Job], [Ensure] or [Client.Idempotent]. Such a function keeps its
+// lock while it runs. Its context is canceled with ErrClosed, and Shutdown waits up to the command timeout for it to
+// return.
 //
-// Shutdown waits at most one command timeout for the releases, or two if the client is extending a permit, and one for
-// requests in flight. It releases 1,000 names at a time, and the timeout restarts while Redis keeps replying to queued
-// commands. It returns at most 200 ms after ctx has ended.
+// Shutdown waits at most one command timeout for the releases, or two command timeouts if the client is extending a
+// permit. It then waits at most one more command timeout for requests in flight. It releases 1,000 names at a time. The
+// timeout restarts as long as Redis keeps replying to queued commands. If ctx ends, Shutdown returns at most 200 ms
+// later.
 //
-// What isn't released by then is left to expire, but the permits of a plain semaphore may leak. A permit with a fixed
-// lease also stays acquired if another client has extended it beyond every lease that this client has asked for. The
-// error joins those of the releases, and [ErrUncertain] if a request got no reply or one of those functions hasn't
-// returned.
+// Holds that aren't released by then are left to expire. The permits of a plain semaphore don't expire, so they may
+// leak. A permit with a fixed lease also stays acquired if another client has extended it beyond every lease that this
+// client has asked for.
+//
+// The error of Shutdown joins the errors of the releases. It includes [ErrUncertain] if a request got no reply, or if a
+// function that keeps its lock hasn't returned.
 func (c *Client) Shutdown(ctx context.Context) error {
 	if err := checkContext(ctx, "Shutdown"); err != nil || task.IsClosed(c.services.Tasks.Done()) {
 		return errors.Join(err, c.Close())
@@ -300,11 +308,15 @@ func (c *Client) Shutdown(ctx context.Context) error {
 
 // Close stops the client without releasing its holds, which expire with their leases. Prefer [Client.Shutdown]. Waiters
 // get [ErrClosed], and the contexts of holds are canceled with that cause. The permits of a plain semaphore can leak if
-// a command for them is in flight. Close also closes the go-redis client of [Open]. Further calls do nothing.
+// a command for them is in flight. If the client was created by [Open], Close also closes its go-redis client. Further
+// calls do nothing.
 //
-// Close blocks for at most 2.1 s, or for the dial timeout if no sentinel is reachable. Goroutines outlive it only while
-// a command of a client of [New] awaits its ReadTimeout, a connection is being opened (with TLS for up to 25 s), or a
-// logger or an observer blocks.
+// Close blocks for at most 2.1 s, or for the dial timeout if no sentinel is reachable. The client's goroutines keep
+// running after Close only in these cases:
+//
+//   - The client was created by [New], and a command is still waiting for its reply. That lasts until the ReadTimeout.
+//   - A connection is being opened. With TLS, that can take up to 25 s.
+//   - A logger or an observer blocks.
 func (c *Client) Close() error { return c.close(context.Background()) }
 
 // close is Close with waits that ctx can shorten.

@@ -5,8 +5,8 @@
 //		return ship(ctx, order)
 //	}, holdfast.Wait(5*time.Second))
 //
-// Do blocks until it has the lock, or until [Wait] or ctx ends. It then calls the function, and releases the lock.
-// [rlock.Locker] has the methods of all locks.
+// Do blocks until it has the lock, the time set by [Wait] has elapsed, or ctx is done. It then calls the function, and
+// releases the lock. See [rlock.Locker] for the methods that all locks share.
 //
 // # Open a client
 //
@@ -21,17 +21,19 @@
 //
 // # Work under the hold
 //
-// A hold is one acquisition of a lock. A lock's Lock method returns it, and [rlock.Hold] has its methods, such as Unlock.
-// Its lease, the expiry in Redis, is renewed until it is released. Do the work with the hold's context, which is the one that
-// Do passes. Code that locks "order:42" with that context re-enters the lock, and every other caller waits.
+// A hold is one acquisition of a lock. A lock's Lock method returns the hold as an [rlock.Hold], which has methods such
+// as Unlock. The hold's lease is its expiry in Redis. The client renews the lease until the hold is released. Do the
+// work with the hold's context, which is the one that Do passes. Code that locks "order:42" with that context re-enters
+// the lock, and every other caller waits.
 //
-// If the lease can't be renewed, the context is canceled before anyone else can acquire the lock. If Redis
-// itself loses the lock, for example in a failover, the context is canceled within a third of [WithLease].
+// If the lease can't be renewed, the context is canceled before anyone else can acquire the lock. If Redis itself loses
+// the lock, for example in a failover, the context is canceled within a third of the lease that [WithLease] sets.
 //
 // # Errors
 //
 // All primitives return the errors of this package, such as [ErrNotAcquired], [ErrLost] and [ErrUnavailable]. Test for
-// them with errors.Is. One error can match several, so test in the order of the [table of errors].
+// them with errors.Is. One error can match several of these values, so test for them in the order of the
+// [table of errors].
 //
 // # How long a context is used
 //
@@ -40,8 +42,8 @@
 //   - The context of a hold or a permit derives from the call's context, and is used until the release.
 //   - The functions of [Ensure] keep running with the context's values after their caller has given up.
 //     [Client.Idempotent] uses those values while it retries storing a result.
-//   - A canceled call may leave a command in flight, which is undone in the background. The command and its undo pass
-//     the context's values to go-redis hooks and to observers.
+//   - A canceled call may leave a command in flight, which is undone in the background. Both that command and the
+//     command that undoes it pass the context's values to go-redis hooks and to observers.
 //
 // So never pass a context that is reused for other requests, such as a *gin.Context or a fiber.Ctx. Pass
 // c.Request.Context() with gin, c.Context() with fiber 3, and c.UserContext() with fiber 2.

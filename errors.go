@@ -6,15 +6,17 @@ import "github.com/holdfast-go/holdfast/internal/errs"
 // quota has no room, or that a latch isn't open. It never means that Redis failed. See [NotAcquiredError] for the
 // details.
 //
-// Do, [Guard] and [Client.Idempotent] pass on the error of their function, so theirs can be about another lock. To
-// tell, compare NotAcquiredError.Name, or let the function set a flag when it starts.
+// Do, [Guard] and [Client.Idempotent] return the error of the function that they call. So their ErrNotAcquired can be
+// about another lock, which that function tried to acquire. To tell the two cases apart, compare NotAcquiredError.Name
+// with the name of your lock, or let the function set a flag when it starts.
 //
-// A quota's Acquire returns it as soon as it is certain that there is no room before the context's deadline. That error
-// also matches context.DeadlineExceeded.
+// A quota's Acquire returns ErrNotAcquired as soon as it is certain that the quota will have no room before the
+// context's deadline. That error also matches context.DeadlineExceeded.
 var ErrNotAcquired = errs.ErrNotAcquired
 
 // ErrDeadlock means that the call was chosen as the victim to break a deadlock. The caller should release its holds,
-// and may then retry. The text has every process, lock and line of the cycle. See [WithDeadlockBreaking].
+// and may then retry. The error text names every process, lock and source line in the cycle. See
+// [WithDeadlockBreaking].
 var ErrDeadlock = errs.ErrDeadlock
 
 // ErrLost means that a hold ended although its holder didn't release it. Hold.Context is canceled with this cause. Stop
@@ -26,8 +28,8 @@ var ErrDeadlock = errs.ErrDeadlock
 // If a re-entry has a fixed Lease that expires, the inner Unlock returns ErrLost, and doesn't release the outer hold.
 var ErrLost = errs.ErrLost
 
-// ErrHeldTooLong means that a hold reached the limit that [AtMost] set. It also matches [ErrLost]. The text has the
-// line that acquired the hold. Find out why the work hung, or raise the limit.
+// ErrHeldTooLong means that a hold reached the limit that [AtMost] set. It also matches [ErrLost]. The error text names
+// the source line that acquired the hold. Find out why the work hung, or raise the limit.
 var ErrHeldTooLong = errs.ErrHeldTooLong
 
 // ErrReleased is the cause with which Hold.Context is canceled when the hold is released. If work fails with it, the
@@ -53,40 +55,44 @@ var ErrUnavailable = errs.ErrUnavailable
 //   - After a change such as TrySetPermits or RaiseToken, check with [Client.Inspect] before you repeat the call.
 //   - After a call on a quota, the quota may have been charged. A repeated Settle may charge twice, but never refunds
 //     twice.
-//   - If the error also matches [ErrDenied], a missing ACL permission stopped a script partway. Grant it first.
+//   - If the error also matches [ErrDenied], a missing ACL permission stopped a script partway. Grant that permission
+//     first.
 var ErrUncertain = errs.ErrUncertain
 
 // ErrReleaseFailed means that the function passed to a Do method, [Guard] or schedule.Once succeeded under its hold,
 // and only the release failed. Don't repeat the work. At worst, the lock stays busy until its lease expires.
 //
-// A client with [WithoutReleaseErrors] returns nil instead. Without that option, turn the error into nil directly after
-// each Do, for two reasons. The error also matches its cause, such as [ErrUnavailable] or the context's error. And if
-// the function of an outer Do returns it, that function has failed, so the error of the outer Do doesn't match
-// ErrReleaseFailed.
+// A client with [WithoutReleaseErrors] returns nil instead. Without that option, check for ErrReleaseFailed directly
+// after each Do, and replace it with nil. There are two reasons not to pass it on. First, the error also matches its
+// cause, such as [ErrUnavailable] or the context's error, so callers can mistake it for a failure of the work. Second,
+// if Do calls are nested and the outer function returns this error, the outer function counts as failed. So the error
+// of the outer Do doesn't match ErrReleaseFailed.
 var ErrReleaseFailed = errs.ErrReleaseFailed
 
 // ErrDenied means that the call was rejected, and that a retry won't help until the cause is gone. The error wraps the
-// cause, and its text has the remedy:
+// cause, and its text says how to fix it. The causes are:
 //
 //   - A wrong password, a TLS failure, a missing ACL permission, or a disabled command.
 //   - Full memory. Releases and renewals still work. Don't enable eviction, which can remove locks.
 //   - The address of a cluster's node in a redis:// URL, if the cluster has several shards.
 //   - The address of a replica, if none of the client's scripts has succeeded yet. That error also matches
-//     [ErrUnavailable]. After a success, the client assumes a failover and retries.
+//     [ErrUnavailable]. Once a script has succeeded, the client takes a reply from a replica as a sign of a failover,
+//     and retries.
 //   - A master name that no sentinel knows. While any sentinel is unreachable, the error is ErrUnavailable instead.
-//   - An error of a proxy that has persisted for several seconds.
+//   - An error from a proxy, if that error has persisted for several seconds.
 //
 // Election.Run, Group.Serve, schedule.Run and the Watch methods return ErrDenied only if Redis rejects them from the
-// start. Later they keep retrying, because causes such as a password rotation are temporary.
+// start. If Redis begins to reject them later, they keep retrying, because causes such as a password rotation are
+// temporary.
 var ErrDenied = errs.ErrDenied
 
 // ErrNotReplicated means that too few replicas acknowledged a write in time. See [NotReplicatedError] and
 // [WithReplicas]. Check connected_slaves and lag in the primary's INFO replication, and repair the replica. If you
 // require fewer replicas instead, a failover can lose a lock.
 //
-// An acquisition is undone, except that the Allow of a quota or a rate limiter stays charged. The limiter's error also
-// matches [ErrUncertain], because a failover could lose the charge. After Extend, the hold keeps its old lease, and the
-// error can match ErrUncertain too.
+// An acquisition that fails with this error is undone. The exception is Allow on a quota or a rate limiter, whose
+// charge remains. The rate limiter's error also matches [ErrUncertain], because a failover could lose the charge. If
+// Extend fails with ErrNotReplicated, the hold keeps its old lease, and the error can match ErrUncertain too.
 var ErrNotReplicated = errs.ErrNotReplicated
 
 // ErrInvalid means that an argument, a call or the stored state is invalid. The error text says how to fix it. Common
@@ -123,9 +129,9 @@ var ErrNotLeader = errs.ErrNotLeader
 // maxmemory-policy to noeviction, or use a dedicated Redis for locks.
 var ErrEvicts = errs.ErrEvicts
 
-// ErrNoPubSub means that locks work, but waiters get no notifications and poll.
-// Only [Client.Ping] returns it. The error also matches its cause, usually [ErrDenied]. Grant the
-// ACL user its channels, or check that the proxy supports pub/sub.
+// ErrNoPubSub means that locks work, but waiters get no notifications and poll. Only [Client.Ping] returns it. The
+// error also matches its cause, usually [ErrDenied]. Grant the ACL user access to the pub/sub channels, or check that
+// the proxy supports pub/sub.
 var ErrNoPubSub = errs.ErrNoPubSub
 
 // NotAcquiredError describes a failed acquisition. It matches [ErrNotAcquired]. Its fields reflect the last
@@ -133,16 +139,17 @@ var ErrNoPubSub = errs.ErrNoPubSub
 //
 //	Name      string         name of the lock, semaphore or limiter
 //	Holder    string         holder ID of the current holder (see Subject); empty if unknown
-//	Remaining time.Duration  the holder's remaining lease; negative if it has no expiry or is unknown; 0 while it passes on
+//	Remaining time.Duration  the holder's remaining lease; negative if it has no expiry or is unknown;
+//	                         0 while a free lock is passing to another waiter
 //	Wanted    int64          number of permits requested; 0 for a lock
 //	Free      int64          number of permits that were free; 0 for a lock
 //	Unset     bool           the semaphore was never set, or has expired or been deleted
 //	Note      string         what else is known about the cause, for people to read; usually empty
 //	Member    string         name of the busy member of a multi lock; empty for other primitives
 //
-// For a multi lock, Name is the names of all members, joined by commas. If multi locks are nested, Member is the single lock.
-// For permits, Remaining is the time until enough of them may have expired. Holder has the prefix "done." while a
-// released lock stays reserved for its minimum hold time.
+// For a multi lock, Name is the names of all members, joined by commas. If multi locks are nested, Member names the
+// individual lock that is busy, not the inner multi lock. For permits, Remaining is the time until enough of them may
+// have expired. Holder has the prefix "done." while a released lock stays reserved for its minimum hold time.
 type NotAcquiredError = errs.NotAcquiredError
 
 // NotReplicatedError describes an acquisition that too few replicas acknowledged. It matches [ErrNotReplicated].
@@ -167,8 +174,8 @@ type Reason = errs.Reason
 
 // Values of [Reason].
 const (
-	// NeverHeld means that the client has no record that this owner held it. Use Hold.Unlock, or the context that
-	// acquired the lock.
+	// NeverHeld means that the client has no record that this owner held the lock or permit. Use Hold.Unlock, or the
+	// context that acquired the lock.
 	NeverHeld Reason = errs.NeverHeld
 	// Lost means that the hold expired or was removed by someone else. From [Client.Resume], it can also mean that the
 	// handle was already used, or that the client has another prefix.

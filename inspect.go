@@ -51,8 +51,8 @@ const (
 // limiter or a quota, a second round trip adds the ages, source lines and deadlocks from [Client.Waits]. If only the
 // second read fails, Inspect succeeds and sets Info.ReportsErr.
 //
-// If the name doesn't exist, the Kind is KindFree. If its key holds unrelated data, the Kind is KindUnknown.
-// Neither is an error. For the name of a job, the Kind is that of its lock, and Info.Job has its status.
+// If the name doesn't exist, the Kind is KindFree. If its key holds unrelated data, the Kind is KindUnknown. Neither is
+// an error. If the name belongs to a job, the Kind describes the job's lock, and Info.Job has the job's status.
 //
 // Errors:
 //
@@ -68,30 +68,32 @@ func (c *Client) Inspect(ctx context.Context, name string) (Info, error) {
 //
 //	for info, err := range client.Locks(ctx, "order:*") { … }
 //
-// Free locks aren't listed, except for fenced locks and jobs, so use Info.Held to find what is held. An unrelated
-// integer is listed as KindCounter. The pattern and the results have no prefix. With a name mapper that does more than
-// add a prefix or a suffix, both are Redis keys.
+// Free locks aren't listed, except for fenced locks and jobs, so use Info.Held to find what is held. A key of another
+// application that holds an integer is listed as KindCounter. The pattern and the names in the results don't include
+// the client's prefix. But if a name mapper does more than add a prefix or a suffix, the pattern is matched against
+// Redis keys, and the names in the results are Redis keys.
 //
-// Locks scans every key of every primary, so its result is no snapshot. A name that exists throughout is found, unless
-// its slot migrates. Memory grows with the number of names. See also [inspect.WithProgress], [inspect.WithOnlyJobs]
-// and [inspect.WithoutIdleTokens].
+// Locks scans every key of every primary, so its result is not a snapshot of one moment. A name that exists throughout
+// the scan is found, unless its cluster slot migrates. Memory use grows with the number of names. See also
+// [inspect.WithProgress], [inspect.WithOnlyJobs] and [inspect.WithoutIdleTokens].
 //
 // If an error concerns a single name, such as a key that the ACL user may not read, Info.Name is set and the iteration
 // continues. These errors end it:
 //
 //   - [ErrInvalid] if the pattern is empty.
-//   - [ErrUnavailable]. If one or two primaries have failed in a cluster with cluster-require-full-coverage no, it
-//     follows the names of the others.
+//   - [ErrUnavailable]. If one or two primaries have failed in a cluster that has cluster-require-full-coverage set to
+//     no, Locks first yields the names on the other primaries, and then this error.
 //   - [ErrDenied], [ErrClosed], or the context's error.
 func (c *Client) Locks(ctx context.Context, pattern string) iter.Seq2[Info, error] {
 	return inspect.All(ctx, c.services, pattern)
 }
 
 // Watch yields the current state of the primitive with the given name, and then blocks and yields the state after each
-// change. A change is a new or departed holder, a new or departed waiter of a fair lock or a read-write lock, a
-// different count, Info.Kind or Info.Job. A lease that runs down or is renewed is not a change. Neither is a
-// difference in Info.QueuedClients, in Info.Listeners, or in the fields that come from [Client.Waits].
-// A counter can briefly appear as a semaphore or latch while a watcher subscribes.
+// change. The state changes when a holder arrives or leaves, or when a waiter of a fair lock or a read-write lock
+// arrives or leaves. It also changes when the count, Info.Kind or Info.Job changes. A lease that runs down or is
+// renewed is not a change. Neither is a difference in Info.QueuedClients, in Info.Listeners, or in the fields that come
+// from [Client.Waits]. While a Watch call is subscribing to a name of KindCounter, that name can briefly appear as
+// KindSemaphore or KindLatch.
 //
 // Watch reads the state after each pub/sub notification and at least once per second. It misses states that begin and
 // end between two reads.
@@ -169,10 +171,10 @@ type (
 // Waits returns the calls that are blocked, the holds that block them, and the deadlocks among them, each with its age
 // and source line. It covers all clients that have this client's prefix or name mapper, and takes one round trip.
 //
-// The result comes from the reports that clients publish of waits and holds that are older than a second. That of a
-// killed process disappears after 20 s. Redisson and clients with [WithoutReports] publish none. A report has room for
-// about 100 waits and 150 holds, and Redis keeps the waits of 100 clients and the holds of 300. Waits that can be part
-// of a deadlock have priority.
+// The result comes from reports: each client publishes a report of its waits and holds that are older than a second.
+// The report of a killed process disappears after 20 s. Redisson and clients with [WithoutReports] publish no reports.
+// A report has room for about 100 waits and 150 holds. Redis keeps the waits of up to 100 clients and the holds of up
+// to 300 clients. Waits that can be part of a deadlock have priority.
 //
 // Anybody who can read the key "holdfast:waits" under the prefix sees lock names, labels and source file names.
 //
@@ -181,8 +183,9 @@ type (
 func (c *Client) Waits(ctx context.Context) (Waits, error) { return inspect.ReadWaits(ctx, c.services) }
 
 // WithoutReports keeps the client from publishing its slow waits and long holds (see [Client.Waits]). It then doesn't
-// log slow waits or detect deadlocks either, and can't have [WithDeadlockBreaking]. It can still read the reports of
-// others. Reports cost at most one command per second, and locks never depend on them.
+// log slow waits or detect deadlocks either, and the option can't be combined with [WithDeadlockBreaking]. The client
+// can still read the reports of other clients. Reports cost at most one command per second, and locks never depend on
+// them.
 func WithoutReports() Option {
 	return validOption(func(s *settings) { s.withoutReports = true })
 }
@@ -190,13 +193,14 @@ func WithoutReports() Option {
 // WithDeadlockBreaking lets a call of this client fail with [ErrDeadlock] if it is part of a deadlock. By default a
 // deadlock is only logged, and emitted as [DeadlockFound].
 //
-// The victim is usually the call that began to wait last, among those whose clients have this option. It fails after 2
-// to 5 s, with any other calls that wait at the same line inside the same hold. A wait for a semaphore, a quorum or an
-// election is never the victim. No lock is revoked: the victim's caller must release its holds. With spin locks, pause
-// for longer than the maximum backoff before a retry.
+// The call that fails is the victim. Among the calls whose clients have this option, it is usually the call that began
+// to wait last. The victim fails after 2 to 5 s, together with any other calls that wait at the same source line inside
+// the same hold. A wait for a semaphore, a quorum or an election is never the victim. No lock is revoked: the victim's
+// caller must release its holds. With spin locks, pause for longer than the maximum backoff before a retry.
 //
-// Pass Hold.Context to nested calls, or a cycle isn't broken. A goroutine with that context counts as part of the hold,
-// so if the holder doesn't wait for that goroutine, give it its own owner, as [WithOwner] describes.
+// Pass Hold.Context to nested calls; otherwise the deadlock isn't broken. A goroutine that uses that context counts as
+// part of the hold, as if the holder were waiting for it. If the holder doesn't wait for the goroutine, give the
+// goroutine its own owner, as [WithOwner] describes.
 func WithDeadlockBreaking() Option {
 	return validOption(func(s *settings) { s.breakDeadlocks = true })
 }

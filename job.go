@@ -25,36 +25,42 @@ type Job struct {
 	AtMost time.Duration
 	// StartWithin is how long after its due time a run or a retry may start. 0 means no limit.
 	StartWithin time.Duration
-	// Logger reports runs that failed or were skipped, but no successes. The default is the client's logger; see
-	// [WithLogger].
+	// Logger receives a record for runs that failed or were skipped. Successful runs aren't logged. The default is the
+	// client's logger; see [WithLogger].
 	Logger *slog.Logger
 }
 
-// RunJob runs a scheduled job in one of the processes that call it with the same name. It blocks until ctx is canceled,
-// and then until a run in progress has returned or reached AtMost. For a cron expression, use schedule.Run.
+// RunJob runs a scheduled job in one of the processes that call it with the same name. It blocks until ctx is canceled.
+// If a run is in progress then, RunJob also waits until that run has returned or reached AtMost. For a cron expression,
+// use schedule.Run.
 //
-// For each due time by the server's clock, Func is called under the lock with the given name. A new job first runs at
-// its next due time. If due times were missed, the job runs once, for the latest. [Client.Inspect] shows whether it is
-// failing or overdue.
+// At each due time, Func is called under the lock with the given name. The clock of the Redis server decides when a
+// time is due. A new job first runs at its next due time. If due times were missed, the job runs once, for the latest
+// of those times. [Client.Inspect] shows whether the job is failing or overdue.
 //
-// The context of Func is canceled with ctx, at Shutdown, and when the lock is lost. Func must then return an error
-// unless its work is done. Shutdown waits for one command timeout. To give a run more time to stop, cancel ctx and wait
-// for RunJob first.
+// The context of Func is canceled when ctx is canceled, when Shutdown is called, and when the lock is lost. Func must
+// then return an error unless its work is done. Shutdown waits up to one command timeout for Func to return. To give a
+// run more time to stop, cancel ctx and wait for RunJob to return before you call Shutdown.
 //
 // A run that returns an error, panics or reaches AtMost is logged, and retried with a backoff from 1 s to 5 minutes
-// until the next due time. If its process stops and Func returns in time, another process takes over at once. If the
-// process dies, another process takes over after a lease. So a run is repeated if its success wasn't recorded. Close
-// during a run counts as a death, and so does a Shutdown that gives up waiting for the run. The second and further
-// deaths in a row count as failed runs, and their backoff also postpones later due times.
+// until the next due time. If the process shuts down during a run and Func returns in time, another process takes over
+// at once. If the process dies, another process takes over after a lease. So a run is repeated if its success wasn't
+// recorded. Calling Close during a run is treated like the death of the process, and so is a Shutdown that gives up
+// waiting for the run. If several runs in a row end with the death of their process, each of them after the first
+// counts as a failed run. The backoff after such a run also postpones later due times.
 //
-// Turn on persistence: a job whose record Redis has lost counts as new. If the server's clock is set back, the job
-// waits until the clock has passed its last success.
+// Redis stores a record of the job's progress. If Redis loses that record, the job counts as new, so turn on
+// persistence. If the server's clock is set back, the job waits until the clock has passed the due time of the last
+// successful run.
 //
-// While a deploy changes the schedule, the due times of both schedules are run, but one can be missed within a minute
-// of a run of the other. If a run that only the old schedule has is still running or failing when the last old process
-// stops, the run isn't retried. To run a job by hand, call its function with the due time while you hold its lock. Use
-// Lock(name), or "holdfast run --prefix PREFIX NAME --wait forever -- COMMAND" with the service's prefix. A manual run
-// doesn't change the record, so a failing job is still retried.
+// During a deploy that changes the schedule, the job runs at the due times of both the old and the new schedule. But a
+// due time of one schedule can be missed if it is within a minute of a run of the other schedule. Only old processes
+// run a due time that exists only in the old schedule. If such a run is still in progress or failing when the last old
+// process stops, it isn't retried.
+//
+// To run a job by hand, call its function with the due time while you hold its lock. Use Lock(name), or
+// "holdfast run --prefix PREFIX NAME --wait forever -- COMMAND" with the service's prefix. A manual run doesn't change
+// the record, so a failing job is still retried.
 //
 // RunJob retries while Redis is unavailable, and never returns nil. Errors:
 //

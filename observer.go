@@ -28,8 +28,9 @@ type (
 	//	Context  context.Context  context of the call, for tracing; it may be canceled
 	//
 	// If Election is set, a long wait or hold is normal. One call can make many Inner attempts, so leave them out when
-	// you count calls. The call itself has no events, but it is passed to the Wait hook of [Instrumentation]. Only Wanted,
-	// Acquired, Refused, Released and HoldLost set Election, Reentry and Inner.
+	// you count calls. The enclosing call of the multi lock, the quorum or Ensure has no events of its own, but it is
+	// passed to the Wait hook of [Instrumentation]. Only Wanted, Acquired, Refused, Released and HoldLost set Election,
+	// Reentry and Inner.
 	//
 	// A holder ID identifies the holder in Redis. It has the form <client ID>:<owner ID>:<sequence number>.
 	// Redisson's holder IDs have the form <client ID>:<thread ID>.
@@ -84,12 +85,14 @@ type (
 //
 // Each Acquired is followed by exactly one Released or HoldLost, at the latest during Close. That doesn't apply to
 // plain semaphores, rate limiters and quotas, whose permits have no holder. Each member of a MultiLock and each
-// expirable permit has its own events. For a gauge of what callers are waiting for, add Permits on Wanted, and subtract
-// it on Acquired and Refused. Background events have context.Background as their Context.
+// expirable permit has its own events. To keep a gauge of the locks and permits that callers are waiting for, add
+// Subject.Permits at each Wanted event, and subtract it at each Acquired or Refused event. Events that arise in the
+// background have context.Background as their Context.
 //
 // f is called concurrently, and must not lock or unlock anything through the client. A panic in f is recovered and
-// logged. A call waits for f to handle its events. Renewals and losses are queued in order instead, and if f falls
-// 65,536 events behind, Renewed and RenewalFailed are dropped. [Client.Close] waits up to 2.1 s for that queue.
+// logged. A call such as Lock blocks until f has handled the events of that call. The events of renewals and losses are
+// queued instead, and delivered in order. If f falls 65,536 events behind, Renewed and RenewalFailed are dropped.
+// [Client.Close] waits up to 2.1 s for that queue.
 func WithObserver(f func(Event)) Option {
 	if f == nil {
 		return invalidOption("WithObserver(nil): omit the option instead")
@@ -108,14 +111,15 @@ type Instrumentation struct {
 	// that call returns. blocker is the ID of the holder that made the call wait. It is empty if the call didn't wait, if
 	// it acquires permits, or if it waited for a read-write lock that another client held.
 	//
-	// A multi lock, a quorum and [Ensure] call Wait for each of their attempts, with Subject.Inner set. They also call it
-	// once for the whole call, with the Kind "multi", "quorum" or "ensure". If the members have several clients, the first
-	// client that has this hook gets that call. For Ensure, the wait ends when its caller begins to create the value.
-	// Such a call has a blocker only if it fails. If every member is your own Locker, its client is unknown, so there is no such
-	// call, and the attempts aren't marked.
+	// A multi lock, a quorum and [Ensure] call Wait for each of their attempts, with Subject.Inner set. They also
+	// report one overall wait for the whole operation, with the Kind "multi", "quorum" or "ensure". If the members
+	// belong to several clients, the overall wait is reported to the first client that has this hook. For Ensure, the
+	// overall wait ends when the caller begins to create the value. An overall wait has a blocker only if it fails. If
+	// every member is your own implementation of Locker, no client is known. Then no overall wait is reported, and the
+	// attempts don't have Subject.Inner set.
 	//
-	// If the first read of [Client.Idempotent] fails, the call never reaches its lock. It is reported as a failed wait that
-	// took no time.
+	// [Client.Idempotent] first looks for a stored result. If that read fails, Idempotent never tries to acquire its
+	// lock. The call is then reported as a failed wait that took no time.
 	Wait func(Subject) (end func(blocker string, err error))
 
 	// Hold is called for each hold and expirable permit before its caller gets it. It returns a context derived from
@@ -130,9 +134,9 @@ type Instrumentation struct {
 	// also reads the job's record and lock twice per lease while the job runs.
 	Job func(about Subject, status func() inspect.Job) (end func())
 
-	// HeldBack is called in the background, a few times per second, with the number of calls that the
-	// client has held back since the previous call. It holds new calls back while Redis is slower than they arrive; see
-	// [WithLoadSheddingAbove]. Calls that share a command count as one.
+	// HeldBack is called in the background, a few times per second, with the number of calls that the client has held
+	// back since HeldBack was last called. The client holds new calls back while they arrive faster than Redis serves
+	// them; see [WithLoadSheddingAbove]. Calls that share a command count as one.
 	HeldBack func(calls int)
 }
 

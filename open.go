@@ -16,23 +16,23 @@ import (
 //	redis+cluster://[user:password@]h1[:p1],h2[:p2]/db
 //	unix://[user:password@]/path/to/socket?db=n
 //
-// Percent-encode special characters of the password, as [net/url.UserPassword] does. Sentinels have their own
-// sentinel_username and sentinel_password. The default port is 6379, or 26379 for sentinels. The scheme may have valkey
-// in place of redis. On a cluster, a database other than 0 needs Valkey 9.
+// Percent-encode special characters of the password, as [net/url.UserPassword] does. The credentials for the sentinels
+// go in the parameters sentinel_username and sentinel_password. The default port is 6379, or 26379 for sentinels. The
+// scheme may have valkey in place of redis. On a cluster, a database other than 0 needs Valkey 9.
 //
 // For TLS, write rediss in place of redis. These parameters then apply, and their files are read for each connection:
 //
 //   - tls_ca_file has root certificates that replace the system's.
 //   - tls_cert_file and tls_key_file are the client's certificate and key.
-//   - tls_server_name is the name that server certificates must match. By default they must match the host being dialed
-//     or a host in the URL; with tls_verify_node_host, only the former.
+//   - tls_server_name is the name that server certificates must match. By default a certificate must match the host
+//     being dialed or a host in the URL. With tls_verify_node_host, it must match the host being dialed.
 //
 // Every form accepts the URL parameters of go-redis. Give each duration a unit, as in read_timeout=1500ms, because a
-// bare number means seconds. These differ from go-redis:
+// bare number means seconds. The following parameters behave differently than in go-redis:
 //
-//   - read_timeout and dial_timeout default to values that follow [WithCommandTimeout]; see [timeouts].
-//   - max_active_conns limits all connections to a server except the one for pub/sub, unless you set
-//     pipeline_pool_size.
+//   - read_timeout and dial_timeout default to values that are derived from [WithCommandTimeout]; see [timeouts].
+//   - max_active_conns limits all connections to a server except the one for pub/sub. If you set pipeline_pool_size,
+//     the connections for pipelines don't count toward that limit either.
 //   - With TLS, min_idle_conns and pipeline_min_idle_conns are validated and then ignored.
 //   - read_only, route_by_latency and route_randomly matter only to [Dial].
 //
@@ -71,17 +71,19 @@ func Open(url string, opts ...Option) (*Client, error) {
 // Dial returns a go-redis client for a URL of the form that [Open] accepts. It doesn't wait for Redis. Use it if you
 // also need Redis for your own commands: pass the result to [New], and close it after the holdfast client.
 //
-// Unlike in Open, dial_timeout, read_timeout and maintenance notifications have the defaults of go-redis, and
-// min_idle_conns and pipeline_min_idle_conns apply with TLS too. holdfast's calls still get their own [timeouts]. As with
-// Open, closing a connection discards its unsent data.
+// Unlike Open, Dial keeps the defaults of go-redis for dial_timeout, read_timeout and maintenance notifications. It
+// also applies min_idle_conns and pipeline_min_idle_conns even with TLS. holdfast's calls still get their own
+// [timeouts]. As with Open, closing a connection discards its unsent data.
 //
 // On a cluster, read_only, route_by_latency and route_randomly send your read-only commands and unsharded subscriptions
 // to replicas. The other commands of holdfast still go to primaries.
 //
-// On a cluster, ForEachMaster and commands for all primaries skip a primary that has no slots.
+// On a cluster, ForEachMaster skips a primary that has no slots. So do the commands that go-redis sends to all
+// primaries.
 //
-// ContextTimeoutEnabled is set, and applies to your commands too. When the deadline of its context passes, even a
-// blocking command returns and its connection is closed. The command may still run on the server.
+// ContextTimeoutEnabled is set, and applies to your commands too. When the deadline of a command's context passes, the
+// command returns and its connection is closed, even if it is a blocking command. The command may still run on the
+// server.
 //
 // Dial returns [ErrInvalid] if the URL is invalid.
 //

@@ -85,8 +85,8 @@ func parseOptions(opts []Option) (settings, error) {
 }
 
 // WithLease sets the lease that a client keeps renewing, whereas [Lease] gives one hold a fixed lease that is never
-// renewed. So d doesn't limit a hold: it is how long a lock stays held after its holder's process dies. The client
-// renews the lease every d/3.
+// renewed. So d doesn't limit how long a hold can last. It is how long a lock stays held after its holder's process
+// dies. The client renews the lease every d/3.
 //
 // The default is 30 s, like Redisson's lockWatchdogTimeout. The minimum is 30 ms, and values above a century are
 // capped.
@@ -97,16 +97,17 @@ func WithLease(d time.Duration) Option {
 	return validOption(func(s *settings) { s.svc.Lease, s.givenLease = lease.Round(d), d })
 }
 
-// WithoutReleaseErrors makes every Do method, [Guard], [GuardWith] and schedule.Once return the very value that their
-// function returned, even if the release then fails. Set it in new code. Without it they return [ErrReleaseFailed] for
-// work that has succeeded, and the layers above take that for a failure.
+// WithoutReleaseErrors makes every Do method, [Guard], [GuardWith] and schedule.Once return exactly what their function
+// returned, even if the release then fails. Set it in new code. Without the option, these calls return
+// [ErrReleaseFailed] for work that has succeeded, and their callers mistake that for a failure of the work.
 //
-// They still return an error if the hold had ended before the function returned, because the work was then not
-// protected: after a loss, [AtMost], an early release, [Client.Shutdown] or [Client.Close].
+// These calls still return an error if the hold had ended before the function returned, because the work was then not
+// protected. That happens if the lock is lost, reaches [AtMost] or is released early, and after [Client.Shutdown] or
+// [Client.Close].
 //
 // They wait for the release as they do without the option. A release that fails continues in the background, and
-// observers get its error in [Released]. A logger gets it at most every 10 s, with the number of such releases. A
-// client without a logger shows only a release that Redis refuses.
+// observers get its error in [Released]. A client with a logger logs such an error at most once every 10 s, together
+// with the number of failed releases. A client without a logger logs a failed release only if Redis has refused it.
 //
 // A multi lock or a quorum omits the error only if the client of every member has the option. The option doesn't affect
 // Unlock, Release, [Client.Idempotent] or the Do method of your own [Locker].
@@ -122,12 +123,12 @@ func WithRenewBatch(n int) Option {
 	return validOption(func(s *settings) { s.batch = n })
 }
 
-// WithFairTimeout sets how long the queue of a fair lock keeps a waiter that has no wait limit of its own. The time
-// counts from the timeout of the preceding waiter.
+// WithFairTimeout sets how long the queue of a fair lock keeps a waiter that has no wait limit of its own. That time
+// starts when the timeout of the preceding waiter in the queue ends.
 //
-// It matters mainly when a Redisson waiter dies, because the waiters behind it are blocked for that long.
-// A holdfast waiter sends a heartbeat every 5 s. It is skipped after 15 s without one, or after d if that is
-// shorter.
+// The timeout matters mainly when a Redisson waiter dies, because the waiters behind it are blocked for that long. A
+// holdfast waiter sends a heartbeat every 5 s. The queue skips that waiter after 15 s without a heartbeat, or after d
+// if d is shorter.
 //
 // The default is 5 minutes, as in Redisson. d must be between 100 ms and 24 hours.
 func WithFairTimeout(d time.Duration) Option {
@@ -137,12 +138,13 @@ func WithFairTimeout(d time.Duration) Option {
 	return validOption(func(s *settings) { s.svc.FairTimeout = lease.Round(d) })
 }
 
-// WithCommandTimeout sets how long a call that doesn't wait for a lock or permit keeps retrying when Redis doesn't
-// reply. The default is 3 s. d must be between 1 ms and 1 minute. The [timeout of one reply] follows from d. With TLS,
-// even WithCommandTimeout(3*time.Second) changes that timeout.
+// WithCommandTimeout sets how long a call keeps retrying when Redis doesn't reply. It applies to calls that don't wait
+// for a lock or permit. The default is 3 s. d must be between 1 ms and 1 minute. The [timeout of one reply] is derived
+// from d. With TLS, setting this option changes the timeout of one reply even if d is the default of 3 s.
 //
-// Time in the client's queue doesn't count while Redis keeps replying to earlier commands. Under a CPU limit, calls can
-// fail with [ErrUnavailable] although Redis is idle; raise that limit or d.
+// The time that a command spends in the client's queue doesn't count toward d as long as Redis keeps replying to
+// earlier commands. If your process runs under a CPU limit, calls can fail with [ErrUnavailable] although Redis is
+// idle. In that case, raise the CPU limit or d.
 //
 // [timeout of one reply]: https://github.com/holdfast-go/holdfast/blob/main/docs/setup.md#timeouts
 func WithCommandTimeout(d time.Duration) Option {
@@ -174,17 +176,17 @@ func WithPubSubIdleTimeout(d time.Duration) Option {
 	return validOption(func(s *settings) { s.idle = min(d, lease.Max) })
 }
 
-// WithReplicas makes an acquisition or renewal succeed only after n replicas acknowledge it, with WAIT n timeout. By
-// default the client waits for none, whereas Redisson requires one. If n covers every replica that can be promoted, a
-// lock survives a failover, except [during a slot migration].
+// WithReplicas makes an acquisition or renewal succeed only after n replicas acknowledge it. The client uses the Redis
+// command WAIT with n and timeout. By default the client waits for no replica, whereas Redisson requires one. If n
+// covers every replica that can be promoted, a lock survives a failover, except [during a slot migration].
 //
-// An acquisition with too few acknowledgments is undone, unless it is an Allow, and even a blocking call returns a
-// [NotReplicatedError] at once. A renewal is retried until the lease expires. The option also covers Extend, Detach,
-// stored results and the records of jobs. A failover can still lose other changes, such as a release, TrySetPermits,
-// CountDown or RaiseToken.
+// An acquisition with too few acknowledgments is undone, except for the Allow of a quota or a rate limiter. The call
+// returns a [NotReplicatedError] at once, even if it is a blocking call. A renewal is retried until the lease expires.
+// The option also covers Extend, Detach, stored results and the records of jobs. A failover can still lose other
+// changes, such as a release, TrySetPermits, CountDown or RaiseToken.
 //
-// n must be at least 1. timeout counts toward [Wait]. It must be positive, at most a third of [WithLease], at most
-// [WithCommandTimeout], and less than the ReadTimeout of the go-redis client.
+// n must be at least 1. The wait for the replicas counts toward the time set by [Wait]. timeout must be positive, at
+// most a third of [WithLease], at most [WithCommandTimeout], and less than the ReadTimeout of the go-redis client.
 //
 // [during a slot migration]: https://github.com/holdfast-go/holdfast/blob/main/docs/reliability.md#a-failover-during-a-migration
 func WithReplicas(n int, timeout time.Duration) Option {
@@ -200,10 +202,9 @@ func WithReplicas(n int, timeout time.Duration) Option {
 	})
 }
 
-// WithClockTokens makes the fencing tokens of fenced locks and elections keep growing when Redis
-// loses data, without FencedLock.RaiseToken. Each token is the larger of the previous token plus
-// one and the server's time in microseconds. By default tokens count from 1, and repeat after a
-// restart or failover that loses the counter.
+// WithClockTokens makes the fencing tokens of fenced locks and elections keep growing when Redis loses data, without a
+// call of FencedLock.RaiseToken. Each token is the server's time in microseconds, or the previous token plus one if
+// that is larger. By default tokens count from 1, and repeat after a restart or failover that loses the counter.
 //
 // Two conditions apply:
 //
@@ -215,16 +216,17 @@ func WithReplicas(n int, timeout time.Duration) Option {
 // Tokens have 16 digits, so store them in 64 bits. They stay that large if the option is removed,
 // and reach the limit of 2^52 - 1 in the year 2112. An ACL user needs the SET command.
 //
-// Check every column and variable that stores a token before you set the option. Tokens are exact as JSON numbers.
+// Check every column and variable that stores a token before you set the option. A JSON number can hold a token without
+// losing precision.
 func WithClockTokens() Option {
 	return validOption(func(s *settings) { s.svc.ClockTokens = true })
 }
 
 // WithStringLocks lets the client share lock names with redsync, or with code that uses SET NX, during a rollout.
-// [Client.Lock], and multi locks and quorums of such locks, then treat a string that has a TTL as a busy lock. IsLocked
-// and TTL report such a string as a held lock. ForceUnlock leaves it in place and returns false. A string without a TTL
-// still causes [ErrInvalid], and so does any string for the other kinds of lock. The option also applies to the
-// patterns that use a plain lock, such as [Client.Idempotent].
+// [Client.Lock], and multi locks and quorums of such locks, then treat a key that holds a Redis string with a TTL as a
+// busy lock. IsLocked and TTL report such a string as a held lock. ForceUnlock leaves it in place and returns false. A
+// string without a TTL still causes [ErrInvalid], and so does any string for the other kinds of lock. The option also
+// applies to the patterns that use a plain lock, such as [Client.Idempotent].
 //
 // Those libraries publish no notification when they release a lock, so waiters poll frequently while one of them holds
 // it. The client also releases the lock in Redis after every hold, instead of passing it to its next waiter, so that
@@ -234,21 +236,22 @@ func WithStringLocks() Option {
 	return validOption(func(s *settings) { s.svc.StringLocks = true })
 }
 
-// WithTokenTTL makes the keys of a fenced lock, an election or a group's shard expire after it has had no holder for d.
-// By default they never expire. d must be at least 1 s, and should be longer than the deploy that adds the option. An
-// ACL user needs SET.
+// WithTokenTTL makes the keys of a fenced lock, an election or a group's shard expire once that lock, election or shard
+// has had no holder for d. By default they never expire. d must be at least 1 s, and should be longer than the deploy
+// that adds the option. An ACL user needs the SET command.
 //
-// The option implies [WithClockTokens], so tokens keep growing after their key has expired. That has two more
-// conditions:
+// The option implies [WithClockTokens], so tokens keep growing after their key has expired. Besides the conditions of
+// that option, two more apply:
 //
-//   - The server's clock never goes back by more than d, also in a failover.
+//   - The server's clock never goes back by more than d, not even in a failover.
 //   - Every client that acquires the name has this option or WithClockTokens. Any other client, including Redisson,
 //     starts again from 1. So upgrade all of them first, and keep WithClockTokens if you remove this option.
 //
-// A key gets its expiry at the next acquisition, and a client without the option removes it. The key can expire during
-// a hold if a client without the option resumes that hold, or if a FencedLock re-enters another kind of lock. Later
-// tokens are still larger. For an old name that is never used again, call FencedLock.DeleteToken. Once the key has
-// expired, FencedLock.CurrentToken returns 0.
+// An existing key gets its expiry at the next acquisition. An acquisition by a client without the option removes the
+// expiry. The key can expire during a hold if a client without the option resumes that hold, or if a FencedLock
+// re-enters another kind of lock. Later tokens are still larger. The key of an old name that is never acquired again
+// gets no expiry, so call FencedLock.DeleteToken to remove it. Once the key has expired, FencedLock.CurrentToken
+// returns 0.
 func WithTokenTTL(d time.Duration) Option {
 	if d < time.Second {
 		return invalidOption("WithTokenTTL(%v): the TTL must be at least 1s, and more than the server's clock can go back; omit the option to keep tokens forever", d)
@@ -287,8 +290,9 @@ const (
 	Off ShardedPubSub = script.Off
 )
 
-// WithShardedPubSub sets how waiters are notified of releases. The default is [Auto], which checks one node of the
-// cluster until it gets an answer. Set [On] or [Off] explicitly while the nodes of a cluster are being upgraded.
+// WithShardedPubSub sets how waiters are notified of releases. The default is [Auto], which asks one node of the
+// cluster whether it supports sharded pub/sub, and repeats the question until it gets an answer. Set [On] or [Off]
+// explicitly while the nodes of a cluster are being upgraded.
 //
 // Redisson has the same three modes and the same default. Services that share locks must use the same mode.
 // Otherwise they miss each other's notifications and fall back to polling.
@@ -302,9 +306,9 @@ func WithShardedPubSub(mode ShardedPubSub) Option {
 // WithPrefix adds a prefix to every name to form its Redis key. Use a different prefix for each application that
 // shares a server. The equivalent in Redisson is a NameMapper.
 //
-// The prefix is used as it is. If it has what a .env file may leave in a value, such as a carriage return, quotes, a
-// trailing space or an unexpanded ${VARIABLE}, the log and [Client.Diagnose] warn: a process with the clean value locks
-// other keys.
+// The prefix is used as it is. A .env file can leave stray text in a value, such as a carriage return, quotes, a
+// trailing space or an unexpanded ${VARIABLE}. A process whose prefix has such text locks different keys than a process
+// with the clean prefix. So the client logs a warning about such a prefix, and [Client.Diagnose] warns too.
 func WithPrefix(prefix string) Option {
 	prefix = strings.Clone(prefix)
 	return validOption(func(s *settings) { s.prefix, s.svc.MapName = prefix, func(name string) string { return prefix + name } })
@@ -364,15 +368,15 @@ func cleanLabel(s string) string {
 // WithLogger sets the logger for lost holds, failed renewals, lost connections and requests that time out.
 // Set it in production. go-redis logs separately to stderr; see [RedisLogger].
 //
-// Without it, the client sends [slog.Default] its errors, its warnings about your set-up or code, and the calls that have
-// been blocked for 10 s. It omits repetitions, by [three rules]. WithLogger(slog.New(slog.DiscardHandler))
-// silences the client.
+// Without this option, the client logs to [slog.Default], but only errors, warnings about your set-up or code, and
+// calls that have been blocked for 10 s. It omits repeated records. [Three rules] describe what is shown.
+// WithLogger(slog.New(slog.DiscardHandler)) silences the client.
 //
 // The handler runs on a background goroutine, so it never delays a call, a renewal or the end of a hold. If it
 // falls 65,536 records behind, further records are dropped and a warning reports their number. [Client.Close] waits
 // up to 2.1 s for the queue to drain, so call it before the process exits.
 //
-// [three rules]: https://github.com/holdfast-go/holdfast/blob/main/docs/logs.md#without-a-logger
+// [Three rules]: https://github.com/holdfast-go/holdfast/blob/main/docs/logs.md#without-a-logger
 func WithLogger(log *slog.Logger) Option {
 	if log == nil {
 		return invalidOption("WithLogger(nil): omit the option instead")
@@ -406,26 +410,32 @@ func checkContext(ctx context.Context, call string) error {
 	return nil
 }
 
-// WithLoadSheddingAbove sets the rate of new calls, per second and server, up to which the client never sheds load. A
-// lock with its unlock is one call. The default is 500. callsPerSecond must not be negative.
+// WithLoadSheddingAbove sets the rate of new calls up to which the client never sheds load. The rate is in calls per
+// second to each server. Acquiring a lock and releasing it count as one call. The default is 500. callsPerSecond must
+// not be negative.
 //
-// Above that rate, if callers give up because replies are slow, or replies take over 500 ms, the client sends only as
-// many calls as Redis serves promptly, but at least that rate. The other calls are held back: they wait in the client
-// until their context or [Wait] ends, and never report a busy lock. Once callers give up, the newest calls go first.
-// Callers that wait for the same name keep their order, and the oldest calls keep a small share, so a call without a
-// deadline doesn't starve. At any rate, new calls also wait while 1,000 are in flight, or while all connections await
-// their replies. Renewals, releases and Extend are never held back. Neither are queries that need no script, such as
+// Above that rate, the client sheds load if callers give up because replies are slow, or if replies take more than
+// 500 ms. It then sends only as many calls as Redis serves promptly, but at least callsPerSecond. The other calls are
+// held back: they wait in the client, at most until their context is done or the time set by [Wait] has elapsed. A call
+// that is held back never reports a busy lock.
+//
+// Once callers begin to give up, the client sends the newest calls first. But callers that wait for the same name keep
+// their order. The oldest calls also keep a small share of what is sent, so a call without a deadline doesn't starve.
+//
+// Regardless of the rate, new calls also wait while 1,000 calls are in flight, or while all connections are waiting for
+// replies. Renewals, releases and Extend are never held back. Neither are queries that need no script, such as
 // Available of a plain semaphore, and usually IsLocked. Other queries, such as [Client.Inspect], can be held back.
 //
 // Keep the default, except in these two cases:
 //
 //   - Use 0 if many clients, each below the rate, can together saturate their Redis. INFO commandstats shows whether
-//     scripts take most of its processor at your peak. That bridges only a short overload. In a long overload, a
-//     large fleet is served less and less, and sometimes hardly at all. The clients also shed most calls without need
-//     if something else makes Redis slow. Don't use 0 if the round trip can reach a fifth of the deadline: most calls
-//     may then be shed for a minute or more.
-//   - Use a rate above your peak, or math.MaxInt, if one client exceeds 500 calls per second on a Redis that others
-//     slow down. All calls may then miss their deadlines if the client itself overloads Redis.
+//     scripts take most of the server's CPU time at your peak load. A rate of 0 helps only in a short overload. In a
+//     long overload, Redis serves fewer and fewer calls of a large fleet, and sometimes hardly any. With 0, the clients
+//     also shed most calls needlessly if something else makes Redis slow. Don't use 0 if a round trip can take a fifth
+//     of the time that callers allow for a call: most calls may then be shed for a minute or more.
+//   - Use a rate above your peak, or math.MaxInt, if one client exceeds 500 calls per second and other clients or
+//     applications make its Redis slow. The risk is that all calls may miss their deadlines if this client itself
+//     overloads Redis.
 //
 // The [benchmarks] say what shedding achieves, for how long, and where it falls short.
 //

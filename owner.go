@@ -15,8 +15,9 @@ import (
 // Prefer passing Hold.Context to nested code, and use WithOwner only where that isn't possible. Goroutines that
 // share an explicit owner don't exclude each other.
 //
-// Don't mix the two styles. A call made with the context of another lock's hold is not a call by the explicit owner,
-// so it can deadlock on a lock that the owner holds.
+// Don't mix explicit owners with passing Hold.Context. The context of a hold has no explicit owner. So a call made with
+// the context of one lock's hold doesn't count as a call by the explicit owner, and can deadlock on another lock that
+// the owner holds.
 //
 // # In a goroutine
 //
@@ -47,8 +48,9 @@ func WithOwnerID(ctx context.Context, id string) context.Context {
 // WithInnerOwner is like [WithOwner], but the new owner can still re-enter the holds that ctx derives from.
 //
 // Use it in code that can't pass on the context of its latest hold. Call WithInnerOwner before acquiring that hold, and
-// use the returned context to acquire that hold and all later holds. An owner that is created after the hold was
-// acquired can't re-enter it, and would wait. Goroutines that share the returned context don't exclude each other.
+// use the returned context to acquire that hold and all later holds. If you call WithInnerOwner only after acquiring
+// that hold, the new owner can't re-enter the hold, and would wait for the lock. Goroutines that share the returned
+// context don't exclude each other.
 func WithInnerOwner(ctx context.Context) context.Context { return owner.WithInner(ctx, owner.New()) }
 
 // OwnerID returns the ID of the explicit owner of ctx. If ctx has no explicit owner but derives from a hold, it returns
@@ -62,8 +64,9 @@ func OwnerID(ctx context.Context) (string, bool) {
 	return lock.HolderID(ctx)
 }
 
-// HoldOf returns the innermost hold of the named lock from whose context ctx derives, and reports whether there is one.
-// It doesn't contact Redis. Use it in a deeper layer to get a fencing token, also that of a member of a multi lock.
+// HoldOf looks for a hold of the named lock among the holds whose contexts ctx derives from. It returns the innermost
+// such hold, and reports whether there is one. It doesn't contact Redis. Use it in nested code to get the fencing token
+// of a lock, even if that lock is a member of a multi lock.
 //
 // name is the name that the lock was created with, without the client's prefix. HoldOf finds the members of a multi
 // lock, but not the multi lock itself. It finds a quorum as a whole, by the quorum's name. It ignores permits.

@@ -62,23 +62,26 @@ func GuardWith[Req, Resp any](lock func(Req) rlock.Locker, fn func(context.Conte
 // value and stores it where load finds it.
 //
 // If the value exists, Ensure doesn't contact Redis. Otherwise it acquires the lock with the given name, calls load
-// again, and then create. Other callers block meanwhile, and one of them takes over if create fails or its process
-// dies. While Redis is unavailable, nothing is created, and Ensure keeps retrying as Lock does.
+// again, and calls create if the value is still missing. Other callers block meanwhile, and one of them takes over if
+// create fails or its process dies. While Redis is unavailable, nothing is created, and Ensure keeps retrying as Lock
+// does.
 //
 // Concurrent calls with the same client, name and type are combined, as with singleflight. So the name must identify
 // the value, and callers must not modify the value.
 //
 // [Wait] limits the retries during an outage and the wait for another caller's creation, but not the caller's own
-// creation. A creation that takes over a second is reported as a slow wait, even for that caller. Canceling ctx ends
-// the call, but not the creation; limit that with [AtMost]. So load and create may outlive the call. They must not
-// capture memory that is reused, such as the strings of a fiber request, and ctx must not be pooled, as a *gin.Context
-// is.
+// creation. If a creation takes more than a second, it is reported as a slow wait, even for the caller that is creating
+// the value.
+//
+// Canceling ctx ends the call, but not the creation. Use [AtMost] to limit the creation. Because the creation
+// continues, load and create may outlive the call. They must not capture memory that is reused, such as the strings of
+// a fiber request. Likewise, ctx must not be a pooled context such as a *gin.Context.
 //
 // Errors:
 //
 //   - The error of load.
-//   - The error of create, or [ErrLost] if the hold ends first. Only the caller whose create ran gets these errors, or
-//     its panic.
+//   - The error of create, or [ErrLost] if the hold ends before create returns. Only the caller whose create ran gets
+//     these errors. If create panics, only that caller gets the panic.
 //   - [ErrNotAcquired] or [ErrUnavailable] if the time set by Wait has elapsed.
 //   - [ErrInvalid] for a nil argument or the option AtLeast.
 //   - The errors of Lock.
@@ -127,21 +130,22 @@ type Result struct {
 
 // Idempotent calls fn and stores its result for the duration keep. If an earlier call with the same name has stored a
 // result, Idempotent returns that instead. Use it for messages that may arrive more than once. For HTTP, use
-// holdfasthttp.Idempotency, and for a value in your own store, [Ensure].
+// holdfasthttp.Idempotency. For a value in your own store, use [Ensure].
 //
 // fn runs under the lock with the given name, and gets the hold's context. If fn fails or panics, the process crashes
-// or the lock is lost, nothing is stored, and the next call runs fn again. The options are those of Locker.TryLock, so
-// only with [Wait] does a call wait for one that is running.
+// or the lock is lost, nothing is stored, and the next call runs fn again. The options are those of Locker.TryLock. So
+// if another call with the same name is running, Idempotent waits for it only if you pass [Wait].
 //
-// While Redis is unavailable, fn isn't called. If Redis fails after fn, the client retries storing the result for up to
-// a lease, with the values of ctx. So ctx must not be pooled, as a *gin.Context is.
+// While Redis is unavailable, fn isn't called. If Redis fails after fn has returned, the client retries storing the
+// result for up to one lease. These retries use the values of ctx, so ctx must not be a pooled context such as a
+// *gin.Context.
 //
 // Errors:
 //
 //   - [ErrNotAcquired] if another call is running, or if the caller holds the lock with that name.
 //   - The error of fn. That can be the ErrNotAcquired of another lock; NotAcquiredError.Name tells which lock was busy.
 //   - [ErrLost], [ErrUncertain] or another error if storing the result failed. Result.Value is still the value of fn.
-//   - [ErrNotReplicated] if too few replicas acknowledge a stored result, which is then not replayed.
+//   - [ErrNotReplicated] if too few replicas acknowledge a stored result. The call then doesn't replay that result.
 //   - [ErrInvalid] if fn is nil, or keep is less than a millisecond.
 //   - The other errors of TryLock.
 func (c *Client) Idempotent(ctx context.Context, name string, keep time.Duration,

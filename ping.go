@@ -21,14 +21,15 @@ type checker interface {
 // Ping checks that this client's locks will work. Use it at startup and in readiness probes, every few seconds at most.
 // Don't use it in a liveness probe, because a restart doesn't repair Redis.
 //
-// Ping sends the commands of [Client.Lock] to every primary that can store the client's locks, and so needs those ACL
-// permissions. It doesn't check the permissions of other kinds of lock, or of other primitives. It acquires no lock and
-// leaves no keys. It blocks for a few round trips, or for the command timeout if Redis doesn't reply. The error's text
-// says how to fix the cause. These errors mean that locks won't work:
+// Ping sends the commands of [Client.Lock] to every primary that can store the client's locks, so it needs the ACL
+// permissions for those commands. It doesn't check the permissions of other kinds of lock, or of other primitives. It
+// acquires no lock and leaves no keys. It blocks for a few round trips, or for the command timeout if Redis doesn't
+// reply. The error's text says how to fix the cause. These errors mean that locks won't work:
 //
 //   - [ErrUnavailable] if a primary doesn't reply, is a replica or is loading its data, or if a slot has no primary.
 //     That is often temporary, so don't exit because of it.
-//   - [ErrDenied], [ErrNotReplicated], or [ErrInvalid] if the server is older than Redis 6.2.
+//   - [ErrDenied] or [ErrNotReplicated].
+//   - [ErrInvalid] if the server is older than Redis 6.2.
 //   - [ErrClosed], or the context's error.
 //
 // Two errors mean that locks work, with a limitation. Ping returns them only if nothing else is wrong, so a readiness
@@ -46,27 +47,34 @@ func (c *Client) Ping(ctx context.Context) error {
 	return nil
 }
 
-// Diagnose runs the checks of [Client.Ping] and a few advisory checks, and returns the result of each, as holdfast
-// doctor prints them. It blocks like Ping, and on a slow Redis for a few dozen replies. Locks work unless a result is
-// [CheckFailed]. On a cluster each result is the worst of all primaries. The checks are, in this order:
+// Diagnose runs the checks of [Client.Ping] and a few advisory checks, and returns the result of each, as the command
+// "holdfast doctor" prints them. It blocks like Ping. On a slow Redis, it can take as long as a few dozen replies.
+// Locks work unless a result is [CheckFailed]. On a cluster each result is the worst of all primaries. The checks are,
+// in this order:
 //
-//   - connection: a reply, the password and the database; a duration without a unit, or a stray character in the
-//     prefix.
-//   - tls: the handshake, encryption and verification; whether the system lets connections outlast a stall.
+//   - connection: whether Redis replies, and accepts the password and the database. The check also warns about a
+//     duration that seems to lack a unit, and about a stray character in the prefix.
+//   - tls: whether the handshake succeeds, the connection is encrypted, and the server's certificate is verified. The
+//     check also says if the operating system doesn't report unacknowledged packets. The client needs those reports to
+//     keep its connections open while Redis stalls.
 //   - version: Redis 6.2 or later.
-//   - topology: the kind of client and server, a primary for every slot, and whether the sentinels of [Open] agree.
-//   - rights: the commands and keys of a lock, and the subscription at those sentinels.
+//   - topology: whether the kind of go-redis client suits the server, whether every slot has a primary, and whether the
+//     sentinels in the URL of [Open] agree on the primary.
+//   - rights: whether the ACL user may use the commands and keys of a lock, and whether those sentinels allow the
+//     subscription that announces failovers.
 //   - eviction: full memory, and whether locks can be evicted.
 //   - persistence: whether the append-only file is on, and synced to disk.
-//   - replicas: whether enough of them acknowledge, and whether locks wait for them.
+//   - replicas: whether enough replicas acknowledge a write, and whether locks wait for them.
 //   - pubsub: whether a test message arrives.
-//   - round-trip: warns above a thirtieth of the command timeout or 300 ms, and fails from the read timeout or half of the
-//     command timeout, with Open's defaults from 1.5 s, also with TLS; see [timeouts].
-//     Redis counts as hung after 2.5 s, or a longer read timeout.
+//   - round-trip: how long a reply takes. The check warns if replies take more than a thirtieth of the command timeout,
+//     or more than 300 ms. It fails if a reply takes so long that the client counts Redis as unavailable. That limit
+//     comes from the read timeout or from half of the command timeout; see [timeouts]. With the defaults of Open it is
+//     1.5 s, with or without TLS. Redis counts as hung, rather than slow, if it doesn't reply within 2.5 s, or within
+//     the read timeout if that is longer.
 //
-// Grant INFO and CONFIG GET, or some checks are skipped or less exact. A failed check is not an error of Diagnose. Its
-// errors are [ErrClosed], the context's error, and [ErrInvalid] if the client's prefix or name mapper yields invalid
-// keys.
+// Grant the ACL user INFO and CONFIG GET. Without them, some checks are skipped or less exact. A failed check is not an
+// error of Diagnose. Its errors are [ErrClosed], the context's error, and [ErrInvalid] if the client's prefix or name
+// mapper yields invalid keys.
 //
 // [timeouts]: https://github.com/holdfast-go/holdfast/blob/main/docs/setup.md#timeouts
 func (c *Client) Diagnose(ctx context.Context) ([]Check, error) {

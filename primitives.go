@@ -19,7 +19,7 @@ import (
 //	}, holdfast.Wait(5*time.Second)) // ErrNotAcquired if it is still busy then
 //
 // This is the usual lock. Use [Client.FencedLock] if a write by a holder that has lost the lock would do harm, and
-// [Client.RWLock] if readers may run together. [rlock.Locker] has its methods.
+// [Client.RWLock] if readers may run together. See [rlock.Locker] for the methods of the lock.
 func (c *Client) Lock(name string, opts ...rlock.LockOption) *rlock.Lock {
 	return rlock.NewLock(c.services, name, opts...)
 }
@@ -32,11 +32,11 @@ func (c *Client) Lock(name string, opts ...rlock.LockOption) *rlock.Lock {
 //		return err
 //	}
 //	defer hold.Unlock(ctx)
-//	return save(hold.Context(), account, hold.Token()) // the storage rejects a smaller token than its last
+//	return save(hold.Context(), account, hold.Token()) // the storage rejects a token below the last one it saw
 //
 // Use it instead of [Client.Lock] if a paused holder must not overwrite the data of the next holder. Module fence
-// checks tokens in SQL and Redis. Each name keeps a key forever. With a name per order or customer, see [WithTokenTTL],
-// unless Redisson shares the names.
+// checks tokens in SQL and Redis. The last token of each name stays in a Redis key forever. If you use a name per order
+// or customer, [WithTokenTTL] can make those keys expire. Don't use that option if Redisson uses the same names.
 func (c *Client) FencedLock(name string, opts ...rlock.LockOption) *rlock.FencedLock {
 	return rlock.NewFencedLock(c.services, name, opts...)
 }
@@ -46,8 +46,9 @@ func (c *Client) FencedLock(name string, opts ...rlock.LockOption) *rlock.Fenced
 // Its waiters poll with the backoff b instead of using pub/sub. A nil b means the zero
 // [rlock.ExponentialBackoff], which starts at 1 ms and doubles up to 128 ms.
 //
-// Use it only where SUBSCRIBE closes the connection, or is missing while PUBLISH works, as behind some proxies. Its waiters
-// can starve, so otherwise use [Client.Lock]. A Lock also serves its waiters better where the ACL only denies the channels.
+// Use a spin lock only if SUBSCRIBE closes the connection, or if SUBSCRIBE is unsupported although PUBLISH works. Some
+// proxies behave that way. In all other cases use [Client.Lock], because the waiters of a spin lock can starve.
+// Client.Lock serves its waiters better even if the ACL denies the pub/sub channels.
 func (c *Client) SpinLock(name string, b rlock.Backoff, opts ...rlock.LockOption) *rlock.SpinLock {
 	return rlock.NewSpinLock(c.services, name, b, opts...)
 }
@@ -85,7 +86,8 @@ func (c *Client) RWLock(name string) *rrwlock.RWLock { return rrwlock.New(c.serv
 // RateLimiter returns the rate limiter with the given name. It is compatible with Redisson's RRateLimiter.
 //
 // Use it for an exact sliding window, with at most n permits in any interval, or to share a limit with Java. Redis
-// stores its rate and each grant in the window. For other limits, and for a limit per customer, use [Client.Quota].
+// stores the limiter's rate, and an entry for each grant in the current window. For other limits, and for a limit per
+// customer, use [Client.Quota].
 func (c *Client) RateLimiter(name string, opts ...rlimiter.LimiterOption) *rlimiter.Limiter {
 	return rlimiter.NewLimiter(c.services, name, opts...)
 }
