@@ -25,9 +25,9 @@ func (l *composite) ForceUnlock(ctx context.Context) (bool, error) {
 // IsLocked reports whether so many members are held, by anyone, that the lock can't be acquired. For a
 // MultiLock, one held member is enough. For a QuorumLock, it means that no majority is free.
 //
-// It returns ErrUnavailable if too few members reply, and otherwise the members' errors. A member that doesn't
-// reply counts as held if its client holds it (see [Locker.IsLocked]), and otherwise as free. If the result is
-// true only because of such a member, it comes with an error.
+// IsLocked returns ErrUnavailable if too few members reply. If too many members fail for another reason, it returns
+// their errors. A member that doesn't reply counts as held if its client holds it (see [Locker.IsLocked]), and
+// otherwise as free. If the result is true only because of such a member, it comes with an error.
 func (l *composite) IsLocked(ctx context.Context) (bool, error) {
 	enough := len(l.members) - l.need + 1
 	n, isConfirmed, err := l.countMembers(ctx, enough, func(member Locker, ctx context.Context) (int, error) {
@@ -47,7 +47,7 @@ func (l *composite) IsLocked(ctx context.Context) (bool, error) {
 // of a QuorumLock.
 //
 // Errors are those of IsLocked, and ErrNoOwner if ctx derives from no hold and has no explicit owner. For a member that
-// doesn't reply, it uses what the client knows, as [Locker.IsHeld] does.
+// doesn't reply, IsHeld uses the state of that member's client, as [Locker.IsHeld] does.
 func (l *composite) IsHeld(ctx context.Context) (bool, error) {
 	n, err := l.holdCount(ctx, hold.CallSiteAt(1))
 	return n > 0, err

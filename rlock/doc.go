@@ -9,39 +9,47 @@
 // # Losing a hold
 //
 // [Hold.Context] is canceled before the lock's key can expire in Redis. If Redis loses the key earlier, the context is
-// canceled within a third of the client's lease. Use that context for all work under the lock, also to take another
-// lock. Its Err method reads the clock, so it is accurate even after the process was suspended. Its Done channel and
-// the contexts that derive from it may follow a moment later, so call Err of the hold's own context before a write.
+// canceled within a third of the client's lease. Use the hold's context for all work under the lock, including calls
+// that acquire another lock.
+//
+// The Err method of the hold's context reads the clock, so it is accurate even after the process was suspended. The
+// Done channel, and any context that derives from the hold's context, may report the cancellation a moment later. So
+// before a write, call Err on the hold's own context.
 //
 // # Re-entry
 //
 // A call re-enters a lock if its context derives from the [Hold.Context] of the lock's latest hold. Every other call
-// waits, whichever goroutine makes it. With an older context inside the hold, that is a deadlock: within 10 s the
-// client logs the line of the latest hold, and the call's error explains it. Code that relies on threads can use
-// holdfast.WithOwner. A caller or an owner can nest 10,000 holds of one lock.
+// waits, whichever goroutine makes it. So a call deadlocks if it is made inside the hold but uses an older context.
+// Within 10 s the client then logs the source line that acquired the latest hold, and the call's error explains the
+// mistake. Code that relies on thread-based ownership can set an explicit owner with holdfast.WithOwner. A caller or an
+// owner can nest 10,000 holds of one lock.
 //
-// Under a renewed hold, a re-entry waits for Redis neither to begin nor to end, so it works during an outage. Only the
-// outer hold can report a loss, within the limit that [Hold.Unlock] describes. A re-entry does wait if it asks for
-// something new: [Lease], [AtLeast], [MayStay], a resumed hold, or the first fencing token. It also waits while a
-// Detach is in flight, and may wait in a quorum. So does the release of an outermost hold, of the last write hold, or
-// of an extended hold of a read-write lock.
+// If the outer hold has a renewed lease, a re-entry is acquired and released without waiting for Redis, so it works
+// during an outage. Releasing such a re-entry can't detect that Redis has lost the lock. Only releasing the outer hold
+// can detect that, within the limit that [Hold.Unlock] describes.
+//
+// A re-entry does wait for Redis if it asks for something new: [Lease], [AtLeast], [MayStay], a resumed hold, or the
+// first fencing token. It also waits while a Detach is in flight, and a re-entry of a QuorumLock may wait too.
+// Releasing an outermost hold waits for Redis. For a read-write lock, so does releasing the last write hold or a hold
+// that was extended.
 //
 // # Order of waiters
 //
-// A [FairLock] serves all callers in order. A [MultiLock] or [QuorumLock] uses the queue of one member. The other locks
-// follow these rules, which may change between releases:
+// A [FairLock] serves all callers in order. A [MultiLock] or [QuorumLock] consists of several member locks, and its
+// callers wait in the queue of one member. The other locks follow these rules, which may change between releases:
 //
 //   - Clients take turns, however many callers each has. Each client serves its own callers in order.
-//   - In the last quarter of its context's time, a caller may be passed over for callers of any client, also by a FairLock.
-//     So choose a deadline of at least 4 × (hold time + 3 round trips), or use [Wait] and a context without a deadline.
+//   - A caller whose context has a deadline may be passed over in the last quarter of the time until that deadline.
+//     Other callers, of any client, are then served first. This also applies to a FairLock. So choose a deadline of at
+//     least 4 × (hold time + 3 round trips), or use [Wait] and a context without a deadline.
 //   - A call that doesn't wait can overtake the waiters of other clients.
 //   - Spin locks and Redisson ignore the queue, so the waiters of a spin lock can starve.
-//   - The queue takes a watcher, such as holdfast watch, for a Redisson waiter, and briefly leaves the lock free for
-//     it. So a watcher slows a saturated lock a little.
+//   - The queue can't tell a watcher, such as the command "holdfast watch", from a Redisson waiter, and briefly leaves
+//     the lock free for the watcher. So a watcher slows a saturated lock a little.
 //
-// A client's turn lasts for a time slice, in which the client passes the lock among its own callers. The slice is shorter while
-// Redisson contends for the lock. [Guarantees] has its length, what it costs other callers, and how many callers one name can
-// serve.
+// A client's turn lasts for a time slice, in which the client passes the lock among its own callers. The slice is
+// shorter while Redisson contends for the lock. The page [Guarantees] says how long a slice is, how much it delays
+// other callers, and how many callers one lock can serve.
 //
 // [Guarantees]: https://github.com/holdfast-go/holdfast/blob/main/docs/reliability.md#time-slices
 package rlock

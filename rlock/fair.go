@@ -11,17 +11,20 @@ import (
 )
 
 // FairLock is a reentrant lock that serves the waiters of all clients in the order in which they reach Redis. It is
-// compatible with Redisson's RFairLock. Use a [Lock] for more than about a hundred waiters, because each waiter that
-// leaves costs Redis time for all behind it.
+// compatible with Redisson's RFairLock. Whenever a waiter leaves the queue, Redis has to update all waiters behind it,
+// so use a [Lock] for more than about a hundred waiters.
 //
 // TryLock without Wait neither joins nor overtakes the queue: it returns ErrNotAcquired if anyone is waiting. A waiter
-// gives up its position only shortly before the deadline of its context, in the last quarter of its time.
+// keeps its position until shortly before the deadline of its context. It can be passed over only in the last quarter
+// of the time until that deadline.
 //
-// Waiters that die or are disconnected are skipped within 15 s, or holdfast.WithFairTimeout if that is shorter. A
-// disconnected waiter then rejoins at the end. A dead Redisson waiter is skipped when its ticket expires.
+// Waiters that die or are disconnected are skipped within 15 s, or within the timeout of holdfast.WithFairTimeout if
+// that is shorter. A disconnected waiter then rejoins at the end. A dead Redisson waiter is skipped when its entry in
+// the queue expires.
 //
-// A Lock with the same name excludes a FairLock, but ignores its queue, and each notices the other's release only by
-// polling. A [MultiLock] can starve if several of its members have long queues.
+// A Lock and a FairLock with the same name exclude each other, but the Lock ignores the FairLock's queue. The waiters
+// of each kind notice a release of the other kind only by polling. A [MultiLock] can starve if several of its members
+// have long queues.
 type FairLock struct{ single }
 
 // NewFairLock creates a FairLock.

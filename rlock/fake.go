@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/lease"
 )
 
-// NewFakeHold returns a Hold without a lock behind it, for tests that mock [Locker]. Its context derives from ctx, and
-// [FromContext] and holdfast.HoldOf find the hold in it. The hold lasts until Unlock or lose is called. lose ends it with ErrLost. It
-// can't be detached.
+// NewFakeHold returns a Hold without a lock behind it, for tests that mock [Locker]. The hold's context derives from
+// ctx. [FromContext] and holdfast.HoldOf find the hold in that context. The hold lasts until Unlock or lose is called.
+// Calling lose ends the hold with ErrLost. A fake hold can't be detached.
 func NewFakeHold(ctx context.Context, name string, token int64) (h *Hold, lose func()) {
 	f := &fakeHold{name: strings.Clone(name), token: token}
 	ctx = context.WithValue(cmp.Or(ctx, context.Background()), lease.HolderKey{}, f)

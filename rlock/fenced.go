@@ -14,12 +14,12 @@ import (
 // than all earlier tokens for the same name, so a resource can reject the writes of an earlier holder; see module
 // fence.
 //
-// A re-entry keeps the current token, if one of the existing holds is fenced. Another kind of lock with the same name
-// excludes a FencedLock, but its holds have no token.
+// A re-entry keeps the current token, if one of the existing holds is fenced. A FencedLock and another kind of lock
+// with the same name exclude each other, but the holds of the other kind have no token.
 //
-// The last token is in a key that never expires, unless the client has holdfast.WithTokenTTL. Use
-// holdfast.WithClockTokens so that tokens keep growing if Redis loses that key, or [FencedLock.RaiseToken] to recover.
-// After the token 2^52 - 1, Lock and TryLock return ErrInvalid.
+// The last token is in a key that never expires, unless the client has holdfast.WithTokenTTL. If Redis loses that key,
+// the tokens start again at 1. Use holdfast.WithClockTokens to keep them growing, or call [FencedLock.RaiseToken] after
+// the loss. Once the token 2^52 - 1 has been issued, Lock and TryLock return ErrInvalid.
 type FencedLock struct{ single }
 
 // NewFencedLock creates a FencedLock.
@@ -53,8 +53,8 @@ func acquireFenced(source any) func(lock.Args) script.Call {
 	}
 }
 
-// FencedKind returns the kind of fenced lock that a client's options select. changes is the label of an election's
-// private key, which expires with the token. It is empty for a FencedLock.
+// FencedKind returns the kind of fenced lock that a client's options select. The parameter changes is the label of an
+// election's private key, which expires with the token. For a FencedLock, changes is empty.
 //
 // Deprecated: For this module only. Use holdfast.Client.FencedLock.
 func FencedKind(s *core.Services, changes string) *lock.Kind {

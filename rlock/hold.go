@@ -14,15 +14,15 @@ import (
 
 // Hold is one acquisition of a lock. Re-entering the lock returns another Hold, and each must be released separately.
 //
-// A Hold that is dropped without Unlock stays held and renewed until the client is closed. After a garbage collection
-// the client logs where it was acquired, unless it has a fixed lease or an explicit owner, or its MultiLock or
-// QuorumLock is still referenced.
+// A Hold that is dropped without Unlock stays held and renewed until the client is closed. After a garbage collection,
+// the client logs where such a hold was acquired. Nothing is logged if the hold has a fixed lease or an explicit owner,
+// or if it belongs to a MultiLock or QuorumLock that is still referenced.
 //
 // The zero Hold is always held and has no name. A mock of [Locker] may return it; see also [NewFakeHold].
 type Hold struct{ impl hold.Impl }
 
-// FromContext returns the innermost hold from whose Context ctx derives, and reports whether there
-// is one. A function called by Do or Guard can use it to read its fencing token or to call Extend.
+// FromContext returns the innermost hold from whose Context ctx derives, and reports whether there is one. A function
+// that is called by Do or holdfast.Guard can use FromContext to read the hold's fencing token or to call Extend.
 //
 // For a MultiLock it returns the hold of the member that was acquired last; holdfast.HoldOf finds the
 // hold of any member. For a QuorumLock it returns the hold of the whole quorum.
@@ -58,8 +58,8 @@ func (h *Hold) innerContext() context.Context { return h.state().InnerContext() 
 // name in the lock's hash in Redis; for a write lock, that field has the suffix ":write". For a
 // MultiLock or QuorumLock, Owner returns the holder ID of the first member.
 //
-// The holder ID doesn't identify one hold. Re-entries and the readers of a client share it, and so can consecutive holds
-// of a client that have no explicit owner.
+// The holder ID doesn't identify one hold. A hold shares it with its re-entries, and all readers of a client share one
+// holder ID. Consecutive holds of a client can also have the same holder ID if they have no explicit owner.
 func (h *Hold) Owner() string { return h.state().Owner() }
 
 // Token returns the fencing token. It is 0 if the lock isn't fenced, and for a MultiLock or QuorumLock.
@@ -69,8 +69,8 @@ func (h *Hold) Token() int64 { return h.state().Token() }
 // expires slightly later. The result is never beyond the limit of [AtMost].
 // After the hold has ended, ExpiresAt returns the zero time.
 //
-// A MultiLock's hold expires with its first member. A QuorumLock's hold expires when fewer than a
-// majority of its members remain.
+// A MultiLock's hold expires as soon as any of its members does. A QuorumLock's hold expires when fewer than a majority
+// of its members remain.
 func (h *Hold) ExpiresAt() time.Time { return h.state().ExpiresAt() }
 
 // Unlock releases this hold and no other, and waits for Redis to confirm it. It sends the release
@@ -88,7 +88,7 @@ func (h *Hold) ExpiresAt() time.Time { return h.state().ExpiresAt() }
 //     holdfast.WithCommandTimeout), or if ctx is done first. The release continues in the background.
 //   - ErrDenied, ErrClosed.
 //
-// For a MultiLock, Unlock releases all members and joins their errors, losses first. For a
+// For a MultiLock, Unlock releases all members and joins their errors, with those that match ErrLost first. For a
 // QuorumLock it does the same, but returns nil if a majority was released.
 //
 // [loss can go unreported]: https://github.com/holdfast-go/holdfast/blob/main/docs/reliability.md#when-a-loss-goes-unreported
@@ -97,12 +97,12 @@ func (h *Hold) Unlock(ctx context.Context) error { return h.state().Unlock(ctx) 
 // Extend makes the lease last at least d from now, and waits for Redis to confirm it. It never
 // shortens a lease. The next holder doesn't inherit the extension.
 //
-// With TLS, a command that gets no reply may be retried only after 5 s, and the call can fail before that. So call Extend
-// while well over 5 s remain, or let the client renew.
+// With TLS, the client may take 5 s to retry a command that gets no reply, and Extend can fail before that retry. So
+// call Extend while well over 5 s of the lease remain, or use a lease that the client renews.
 //
-// The extension of an exclusive lock's re-entry stays in Redis after that re-entry is released,
-// because the holds that enclose it are the same holder there. But an enclosing hold with a fixed
-// lease still ends when its own lease does, and cancels the re-entry's context: extend that hold.
+// If you extend a re-entry of an exclusive lock, the extension stays in Redis after the re-entry is released, because
+// Redis treats the re-entry and its enclosing holds as one holder. But an enclosing hold with a fixed lease still ends
+// when its own lease does, which also cancels the re-entry's context. To prevent that, extend the enclosing hold.
 //
 // Errors:
 //   - ErrInvalid if d isn't positive.
@@ -161,12 +161,13 @@ func (h *Hold) checkUnit(what string, d time.Duration) {
 // time ends, if that is later.
 //
 // Errors:
-//   - ErrInvalid if the client has other holds of the lock, such as re-entries, or if the members
-//     belong to several clients, as those of a QuorumLock do, or if the hold has the option [AtMost].
+//   - ErrInvalid if the client has other holds of the lock, such as re-entries, or if the hold has the option [AtMost].
+//     Detach also returns ErrInvalid for a lock whose members belong to several clients, such as a QuorumLock.
 //   - ErrNotHeld if the hold has ended.
 //   - ErrDenied, ErrUnavailable, ErrClosed. Detach leaves the hold as it was.
-//   - ErrUncertain if Redis doesn't reply within the command timeout, or together with ErrNotReplicated if too
-//     few replicas acknowledge the handle in that time. The hold has ended, and the lock is released in the background.
+//   - ErrUncertain if Redis doesn't reply within the command timeout. If too few replicas acknowledge the handle in
+//     that time, the error matches both ErrUncertain and ErrNotReplicated. In either case the hold has ended, and the
+//     lock is released in the background.
 //
 // A MultiLock detaches each member separately. If that fails for any member, the hold ends and
 // all members are released.

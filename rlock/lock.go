@@ -119,9 +119,9 @@ func (l *single) TryLock(ctx context.Context, opts ...Option) (*Hold, error) {
 	return asHold(l.lock.TryLock(ctx, hold.CallSiteAt(1), opts...))
 }
 
-// Unlock releases the hold that ctx identifies, even if ctx is already done. That needs a hold's context or an explicit
-// owner, so prefer [Hold.Unlock]. It returns ErrNoOwner or ErrNotHeld if there is no such hold, and ErrLost if the hold
-// was lost. See [Locker.Unlock] for details.
+// Unlock releases the hold that ctx identifies, even if ctx is already done. To identify a hold, ctx must derive from a
+// hold's context or have an explicit owner, so prefer [Hold.Unlock]. Unlock returns ErrNoOwner or ErrNotHeld if there
+// is no such hold, and ErrLost if the hold was lost. See [Locker.Unlock] for details.
 func (l *single) Unlock(ctx context.Context) error {
 	err := l.lock.Unlock(ctx)
 	if err != nil {
@@ -133,19 +133,20 @@ func (l *single) Unlock(ctx context.Context) error {
 // ForceUnlock releases the lock regardless of who holds it. See [Locker.ForceUnlock] for its result and errors.
 func (l *single) ForceUnlock(ctx context.Context) (bool, error) { return l.lock.ForceUnlock(ctx) }
 
-// IsLocked reports whether the lock is held or reserved. Together with an error it returns what the client knows;
-// see [Locker.IsLocked].
+// IsLocked reports whether the lock is held or reserved. Without a reply from Redis, it returns an error together with
+// a result from the client's own state; see [Locker.IsLocked].
 func (l *single) IsLocked(ctx context.Context) (bool, error) { return l.lock.IsLocked(ctx) }
 
-// IsHeld reports whether ctx derives from a hold of the lock, or has an explicit owner that holds it.
-// Together with an error it returns what the client knows; see [Locker.IsHeld].
+// IsHeld reports whether ctx derives from a hold of the lock, or has an explicit owner that holds it. Without a reply
+// from Redis, it returns an error together with a result from the client's own state; see [Locker.IsHeld].
 func (l *single) IsHeld(ctx context.Context) (bool, error) {
 	n, err := l.lock.HoldCount(ctx, hold.CallSiteAt(1))
 	return n > 0, err
 }
 
-// HoldCount returns the number of holds, including re-entries, if IsHeld would report true. Otherwise
-// it returns 0. Together with an error it returns what the client knows; see [Locker.IsHeld].
+// HoldCount returns the number of holds, including re-entries, if IsHeld would report true. Otherwise it returns 0.
+// Without a reply from Redis, it returns an error together with the count from the client's own state; see
+// [Locker.IsHeld].
 func (l *single) HoldCount(ctx context.Context) (int, error) {
 	return l.lock.HoldCount(ctx, hold.CallSiteAt(1))
 }

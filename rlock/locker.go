@@ -66,8 +66,9 @@ type Locker interface {
 	// holder or a reservation (see AtLeast). A holder in this client loses its hold immediately.
 	// Holders in other clients notice the loss within a third of their client's lease.
 	//
-	// ForceUnlock reads the holder ID, and then removes that ID. On a busy name the lock can pass on in
-	// between, with the same holder ID or with a new one. So the call can remove the next holder, or none.
+	// ForceUnlock reads the holder ID, and then removes that ID. A contended lock can pass to the next holder between
+	// these two steps. If the next holder has the same holder ID, ForceUnlock removes that holder. If it has a new ID,
+	// ForceUnlock removes no holder.
 	//
 	// Errors:
 	//   - ErrInvalid if the key holds another kind of value. The key is left unchanged.
@@ -77,8 +78,8 @@ type Locker interface {
 
 	// IsLocked reports whether the lock is held or reserved (see AtLeast).
 	//
-	// Without an answer from Redis, as in an outage or if ctx is done, IsLocked returns an error together with
-	// what the client knows: true if this client has a hold whose lease hasn't ended.
+	// If IsLocked gets no answer from Redis, as in an outage or if ctx is done, it returns an error together with a
+	// result from the client's own state. That result is true if this client has a hold whose lease hasn't ended.
 	//
 	// IsLocked and TTL always query Redis. IsHeld and HoldCount query it only if the client knows of a hold
 	// for ctx. The queries go to the primary, even if a cluster client is configured to read from replicas.
@@ -88,21 +89,22 @@ type Locker interface {
 
 	// IsHeld reports whether ctx derives from a hold of the lock, or has an explicit owner that holds it.
 	//
-	// Without an explicit owner, IsHeld is false for the context that was passed to Lock, unless that
-	// call was a re-entry. The reason is that another goroutine may have locked with the same context.
-	// The client logs a warning, at most once an hour for each line that calls IsHeld. Don't use
-	// IsHeld to decide whether to unlock: keep the Hold, and defer its Unlock.
+	// Without an explicit owner, IsHeld is false for the context that was passed to Lock, unless that call was a
+	// re-entry. The reason is that another goroutine may have locked with the same context. If IsHeld is called with
+	// such a context, the client logs a warning, at most once an hour for each line that calls IsHeld. Don't use IsHeld
+	// to decide whether to unlock: keep the Hold, and defer its Unlock.
 	//
-	// If Redis replies, its answer is the result. Without a reply, as in an outage or if ctx is done,
-	// IsHeld returns an error together with what the client knows: true until the lease ends. So a caller
-	// that ignores the error still unlocks. The client learns of a loss from its renewals, not from
-	// earlier queries.
+	// If Redis replies, its answer is the result. Without a reply, as in an outage or if ctx is done, IsHeld returns an
+	// error together with a result from the client's own state. That result is true until the hold's lease ends, so a
+	// caller that ignores the error still unlocks. The client's state reflects a loss that a renewal has found, but not
+	// a loss that only an earlier query has found.
 	//
 	// Errors are those of IsLocked, and ErrNoOwner if ctx derives from no hold and has no explicit owner.
 	IsHeld(ctx context.Context) (bool, error)
 
-	// HoldCount returns the number of holds, including re-entries, if IsHeld would report true.
-	// Otherwise it returns 0. Errors are those of IsHeld, and likewise come with what the client knows.
+	// HoldCount returns the number of holds, including re-entries, if IsHeld would report true. Otherwise it returns 0.
+	// Errors are those of IsHeld. Without a reply from Redis, HoldCount returns the error together with the count from
+	// the client's own state.
 	HoldCount(ctx context.Context) (int, error)
 
 	// TTL returns the time until the lock expires unless it is renewed. The result is 0 if the lock
@@ -115,11 +117,12 @@ type Locker interface {
 	// Errors:
 	//   - ErrInvalid if fn is nil.
 	//   - Those of Lock. In that case fn is not called.
-	//   - The error from fn. It passes through, so an ErrNotAcquired can also come from a lock that fn
-	//     wanted after it had done a part of its work. NotAcquiredError.Name tells which lock was busy.
-	//   - In addition ErrLost, ErrNotHeld or ErrClosed, if the hold had ended before fn returned. [Hold.Unlock] says
-	//     when a loss can go unreported.
-	//   - In addition the error of a failed release, unless the client has holdfast.WithoutReleaseErrors.
-	//     If fn has succeeded, that error matches ErrReleaseFailed. Don't repeat the work.
+	//   - The error from fn. Do passes it on, so ErrNotAcquired can also mean that fn did a part of its work and then
+	//     failed to acquire another lock. NotAcquiredError.Name tells which lock was busy.
+	//   - ErrLost, ErrNotHeld or ErrClosed, in addition to any error from fn, if the hold had ended before fn returned.
+	//     [Hold.Unlock] says when a loss can go unreported.
+	//   - The error of a failed release, in addition to any error from fn, unless the client has
+	//     holdfast.WithoutReleaseErrors. If fn has succeeded, the error of the release matches ErrReleaseFailed. In
+	//     that case, don't repeat the work.
 	Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error
 }

@@ -14,29 +14,32 @@ import (
 )
 
 // MultiLock acquires several locks together: either all of them or none, like Redisson's RedissonMultiLock. The members
-// can be of any kind, including your own [Locker], and of different clients and servers. A lock that is passed twice is
-// acquired once. The limit is 10,000 members.
+// can be of any kind, including your own [Locker], and can belong to different clients and servers. A lock that is
+// passed twice is acquired once. The limit is 10,000 members.
 //
-// The hold's context re-enters all members, and is canceled as soon as any of them is lost or released. A fixed lease
-// starts when the last member is acquired. The fencing token is 0, so get the token of each FencedLock member from
-// holdfast.HoldOf. [Hold.Unlock] releases the members that are left, without calling their Locker.Unlock methods.
+// A call with the hold's context can re-enter any member. That context is canceled as soon as any member is lost or
+// released. A fixed lease starts when the last member is acquired. The fencing token is 0, so get the token of each
+// FencedLock member from holdfast.HoldOf. [Hold.Unlock] releases the members that are still held, without calling their
+// Locker.Unlock methods.
 //
-// A call acquires the first member by name alone, and then tries up to 64 others at once, so Do usually takes three
-// round trips. Custom Lockers, and members that share a key, take one each. A call that doesn't wait takes one round
-// trip per member if there are at most 16; see [MultiLock.TryLock].
+// The members are sorted by name. A call acquires the first member on its own, and then tries up to 64 others at once,
+// so Do usually takes three round trips. Custom Lockers, and members that share a key, take one round trip each. A call
+// that doesn't wait takes one round trip per member if there are at most 16 members; see [MultiLock.TryLock].
 //
-// While a member stays busy, the call waits for it and holds nothing. After two such rounds it may also wait while it
-// holds earlier members, but at most a second per round, and at most a third of a fixed Lease. So multi locks can't
-// deadlock, neither with each other nor with code that nests the same locks.
+// Each attempt to acquire all members is a round. If a member stays busy, the round fails: the call releases the other
+// members, and holds nothing while it waits for the busy member. After two failed rounds, the call may also wait for a
+// busy member while it holds the earlier members. It does so for at most a second per round, and for at most a third of
+// a fixed Lease. So multi locks can't deadlock, neither with each other nor with code that nests the same locks.
 //
 // Other callers can still overtake a call repeatedly, in these cases:
 //
 //   - The members after the first are so busy that waiting for all of them takes over a second. An example is four
-//     members that each have a queue of 400 ms. About 20 clients that saturate a renewed plain or fenced lock reach
-//     that limit at a round trip of 2 ms, and fewer do on a slower link.
+//     members that each have a queue of 400 ms. With a round trip of 2 ms, the wait also reaches a second if about 20
+//     clients saturate a plain or fenced lock with renewed leases. On a slower link, fewer clients are enough.
 //   - The client gets no notifications, and several members are saturated.
-//   - Other code nests the same locks in another order. If one holder keeps a member throughout such a wait, the
-//     client stops waiting for that member while it holds others, for up to 30 s.
+//   - Other code nests the same locks in another order. Suppose that a call holds some members while it waits for
+//     another member, and that one holder keeps that member throughout the wait. For up to 30 s afterwards, the
+//     client's calls don't wait for that member while they hold other members.
 //
 // If such a call must be served, nest the locks instead, in the same order everywhere.
 type MultiLock struct {
@@ -129,18 +132,20 @@ func (l *MultiLock) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
 // replies, it completes the first attempt however short d is. If Redis is unresponsive, a call can take two command
 // timeouts longer than d (see holdfast.WithCommandTimeout).
 //
-// A call that doesn't wait tries the members one at a time, and stops at the first that is busy. So a Lease or a
-// deadline must allow for one round trip per member, and a Lease for one more.
+// A call that doesn't wait tries the members one at a time, and stops at the first that is busy. So a deadline must
+// allow for one round trip per member. A Lease must allow for the same time plus one more round trip.
 //
-// With more than 16 members, the call tries several at once, and a busy member twice. It may then briefly hold later
-// members, so two racing calls can both fail. The same applies inside a quorum, or inside a multi lock that waits.
+// With more than 16 members, the call tries several members at once, and tries a busy member twice. It may then briefly
+// hold members that come after the busy one, so two racing calls can both fail. The same applies to a multi lock of any
+// size that is a member of a quorum, or of another multi lock whose call waits.
 //
-// A nested multi lock counts with all its members, and any other Locker as one. Each level is sorted by itself, so two
-// racing calls with nested multi locks can both fail at any size.
+// All members of a nested multi lock count toward the limit of 16. Any other Locker counts as one member. Each multi
+// lock sorts only its own members, so two racing calls with nested multi locks can both fail, however few members they
+// have.
 //
 // Errors are those of Lock, and:
-//   - ErrNotAcquired if a member is busy. The error wraps a *NotAcquiredError with the name of that
-//     member in Member, and with its remaining lease.
+//   - ErrNotAcquired if a member is busy. The error wraps a *NotAcquiredError, which has the member's name in the field
+//     Member, and the member's remaining lease.
 //   - ErrUnavailable if Redis doesn't reply.
 func (l *MultiLock) TryLock(ctx context.Context, opts ...Option) (*Hold, error) {
 	return l.call(ctx, "multi", opts, false, l.acquire)

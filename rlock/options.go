@@ -27,18 +27,19 @@ type Option = hold.Option
 // A call can take longer than d:
 //   - If Redis is unresponsive, a call that waits takes at least 500 ms, and may return up to
 //     250 ms or four round trips after d. A MultiLock may return up to two command timeouts after d.
-//   - A QuorumLock retries a split vote for up to the command timeout, however short d is.
-//     Otherwise it may return a few round trips after d, or a second if servers are unresponsive.
+//   - A QuorumLock retries a split vote for up to the command timeout, however short d is. Without a split vote, it may
+//     return a few round trips after d, or a second after d if servers are unresponsive.
 func Wait(d time.Duration) Option { return hold.Wait(d) }
 
 // Lease gives one hold a fixed lease that is never renewed, whereas holdfast.WithLease sets the lease that a client
 // keeps renewing. The hold expires after d even if its holder is still working. Without this option, the hold has the
 // client's lease (30 s by default), which is renewed until Unlock.
 //
-// If Redis loses the lock, the hold's context is still canceled within a third of the client's lease. The client checks
-// at that interval once [Hold.Context] has been called, and while another call of this client waits for the hold.
-// Otherwise it checks once after the hold has made it refuse a call, but at most once per interval. So however long ago
-// the lock was lost, this client refuses calls until that check is answered.
+// If Redis loses the lock, the hold's context is still canceled within a third of the client's lease. To detect such a
+// loss, the client checks the lock in Redis at that interval, but only after [Hold.Context] has been called, or while
+// another call of this client is waiting for the hold to end. Otherwise the client checks only after it has refused a
+// call because of the hold, and at most once per interval. Until Redis answers that check, the client keeps refusing
+// calls, however long ago the lock was lost.
 //
 // Unlike in Redisson, a re-entry with Lease doesn't restart the lease of the outer hold. Use [Hold.Extend] for that.
 //
@@ -48,13 +49,13 @@ func Lease(d time.Duration) Option { return hold.Lease(d) }
 
 // AtLeast sets a minimum hold time: the lock stays reserved for at least d after it is granted, by the server's clock,
 // even if it is released earlier. Nobody can acquire it meanwhile, not even its previous owner. Unlock doesn't wait for
-// that time, and ForceUnlock ends it. If the process dies, the lock stays reserved for d or for its lease, whichever
-// ends later. Zero means no minimum, and any other d below a millisecond is ErrInvalid.
+// the reservation to end. ForceUnlock ends the reservation. If the process dies, the lock stays reserved for d or for
+// its lease, whichever ends later. Zero means no minimum, and any other d below a millisecond is ErrInvalid.
 //
-// Use it for a scheduled job, which a late process would otherwise run again. Set d above the clock skew, plus any
-// delay in starting the job, plus the command timeout (3 s by default). Keep d below the interval between runs, or the
-// next run is skipped. If d is below the command timeout, an attempt that is delayed beyond d can keep the lock taken
-// for a lease.
+// Use AtLeast for a scheduled job. Without it, a process that starts late can find the lock already released, and run
+// the job again. Set d above the clock skew, plus any delay in starting the job, plus the command timeout (3 s by
+// default). Keep d below the interval between runs, or the next run is skipped. If d is below the command timeout, a
+// delayed attempt can reach Redis after d has passed, and keep the lock busy for one lease.
 //
 // For a MultiLock or QuorumLock, d starts when the whole lock is acquired. A read-write lock stays reserved in the mode
 // in which the client last held it.
@@ -66,9 +67,9 @@ func AtLeast(d time.Duration) Option { return hold.AtLeast(d) }
 //
 // When d has passed since the grant, the contexts of the hold and its re-entries are canceled with ErrHeldTooLong,
 // which matches ErrLost. One safety margin later the lock is released, whether or not the holder has returned. That
-// margin is about 1% of the client's lease (300 ms by default), or of a shorter fixed lease. An earlier Unlock releases
-// the lock at once, and returns ErrHeldTooLong. Other locks that were acquired inside the hold stay held, so give each
-// its own AtMost. Use a fencing token if a holder that ignores its context could do harm.
+// margin is about 1% of the client's lease (300 ms by default), or of a shorter fixed lease. If Unlock is called during
+// the margin, it releases the lock at once and returns ErrHeldTooLong. Other locks that were acquired inside the hold
+// stay held, so give each its own AtMost. Use a fencing token if a holder that ignores its context could do harm.
 //
 // [AtLeast] still applies. Extend doesn't move the limit, and Detach returns ErrInvalid. For a MultiLock or QuorumLock,
 // d starts when the whole lock is acquired.

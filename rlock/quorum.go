@@ -19,7 +19,8 @@ import (
 
 // QuorumLock is a lock on several independent servers. A caller holds it by holding a majority of its members, so it
 // works while a minority of the servers is down. It implements the Redlock algorithm, like Redisson's RedissonRedLock.
-// Create it with [Quorum] from three or five locks with the same name, each from the client of another server.
+// Create it with [Quorum] from three or five locks with the same name. Each lock must come from a client that is
+// connected to a different server.
 //
 // Use a quorum if a failover must not lose a lock, and work must also go on while a server is down. A primary with a
 // replica keeps working too, but its failover can lose a lock. holdfast.WithReplicas prevents that loss, but
@@ -39,15 +40,18 @@ import (
 //     use.
 //   - No server's clock jumps.
 //
-// Each member has a tenth of the lease to reply, but 50 to 500 ms. Waiting callers are served in order, unless a member
-// is a read lock, a MultiLock, a QuorumLock or your own Locker. The hold is lost as soon as fewer than a majority of
-// the members are held. It never regains a member, so a rolling restart ends it. [Hold.Unlock] doesn't call the
-// members' Locker.Unlock methods.
+// Each member must reply within a timeout, which is a tenth of the lease, but at least 50 ms and at most 500 ms.
+// Waiting callers are served in order, unless a member is a read lock, a MultiLock, a QuorumLock or your own Locker.
+// The hold is lost as soon as fewer than a majority of the members are held. A hold never regains a member that it has
+// lost, so a rolling restart of the servers ends the hold. [Hold.Unlock] doesn't call the members' Locker.Unlock
+// methods.
 //
-// Calls without [Wait] don't queue, and can split the vote. They retry a split vote for up to the command timeout, or
-// for half of their [AtLeast] time if that is shorter. With many such calls, a server down and round trips above 100
-// ms, every call can get ErrNotAcquired although nobody has run the work. Wait avoids that, but for a job with
-// [AtLeast] keep it well below that time, or a waiter runs the job again.
+// Calls that don't wait don't join the queue, and can split the vote: each call acquires some members, but none gets a
+// majority. They retry a split vote for up to the command timeout, or for half of their [AtLeast] time if that is
+// shorter. If there are many such calls while a server is down and round trips take over 100 ms, every call can get
+// ErrNotAcquired although nobody has run the work. The option [Wait] avoids that. For a job with [AtLeast], keep the
+// Wait time well below the AtLeast time. Otherwise a waiter acquires the lock when the reservation ends, and runs the
+// job again.
 //
 // While a server is down, its client logs a warning for each member that is lost, so name the server in each client's
 // logger. Shutdown of that client takes seconds, so shut the clients down concurrently, with a deadline.
@@ -65,7 +69,7 @@ type QuorumLock struct {
 
 var _ Locker = (*QuorumLock)(nil)
 
-// Quorum returns a lock that is held by holding a majority of locks. It sends nothing to Redis.
+// Quorum returns a lock that a caller holds by holding a majority of the given locks. Quorum sends nothing to Redis.
 //
 // Each lock must have its own client and its own server. The methods of the QuorumLock return ErrInvalid
 // if two locks share a client or are known to share a server, if locks is empty or has more than 10,000
@@ -146,8 +150,8 @@ func (l *QuorumLock) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
 //   - ErrNotAcquired if so many members are busy that no majority is possible, or if the lock is
 //     reserved (see AtLeast). The error is a *NotAcquiredError, whose Remaining says when enough members
 //     may be free.
-//   - ErrUnavailable if the members that didn't reply could have completed a majority. It wraps their
-//     errors, or says "no majority" if the other members were partly granted and partly busy.
+//   - ErrUnavailable if the members that didn't reply could have completed a majority. The error wraps the errors of
+//     those members. Its text says "no majority" if some of the other members were granted and some were busy.
 func (l *QuorumLock) TryLock(ctx context.Context, opts ...Option) (*Hold, error) {
 	return l.call(ctx, "quorum", opts, false, l.acquire)
 }

@@ -17,16 +17,19 @@
 // for it go before the next writer, which waits at most one second for them to acquire the lock. A waiter that dies
 // delays others by at most 5 s if it is a writer, or 1 s if it is a reader.
 //
-// A writer that repeats a short Wait without a pause acts as one long wait, so new readers can stay blocked behind a long read
-// hold. A pause between its attempts, such as 100 ms, admits the readers that get notifications.
+// If a writer repeats calls with a short Wait and doesn't pause between them, the calls act like one long wait. New
+// readers can then stay blocked for as long as a long read hold keeps the writer waiting. If the writer pauses between
+// its calls, for example for 100 ms, the readers that get notifications can acquire the lock during the pause.
 //
-// A write phase is one write hold, unless its client has a backlog. Then the phase lasts for up to a time slice (see
-// [time slices]), in which the client passes the lock to its writers that have already waited longer than a slice.
-// Those writers have the same Hold.Owner. Readers wait for that slice and its last hold, so their short waits fail more
-// often. A downgrade ends the phase. Clients with writers take turns as for a plain lock.
+// A write phase usually consists of one write hold. The phase is longer if the writer's client has a backlog, which
+// means that other writers of that client have already waited longer than a time slice (see [time slices]). The client
+// then passes the lock among those writers for up to one slice. Those writers have the same Hold.Owner. Readers wait
+// until the slice and the last hold in it have ended, so a read with a short Wait fails more often. A downgrade (see
+// [RWLock.Write]) ends the phase. Clients with waiting writers take turns, as they do for a plain lock.
 //
-// Redisson doesn't follow these rules. Its readers acquire the lock while a holdfast writer waits, and waiters notice
-// its downgrade only by polling. The watchdog of a Redisson 3.x reader also keeps the holds of a dead reader alive.
+// Redisson doesn't follow these rules. Its readers acquire the lock while a holdfast writer waits, and holdfast waiters
+// notice the downgrade of a Redisson writer only by polling. The watchdog of a Redisson 3.x reader renews the holds of
+// all readers, so it also keeps the holds of a dead reader alive.
 //
 // [time slices]: https://github.com/holdfast-go/holdfast/blob/main/docs/reliability.md#time-slices
 package rrwlock

@@ -62,7 +62,7 @@ func (l *RWLock) Read() Locker { return l.read }
 // including its read holds. TTL applies to the whole lock. See [Locker] for errors.
 func (l *RWLock) Write() Locker { return l.write }
 
-// Kind returns the side of the lock that has the given kind in a handle, or nil if there is none.
+// Kind maps the kind ID in a handle to the read or write side of the lock, or to nil if the ID names neither side.
 //
 // Deprecated: For this module only. Use holdfast.Client.Resume.
 func Kind(id string) *lock.Kind { return kinds[id] }

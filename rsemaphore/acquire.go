@@ -49,8 +49,8 @@ func (e *Expirable) AcquireN(ctx context.Context, n int, opts ...Option) ([]*Per
 // TryAcquire acquires a permit if one is free now, or becomes free within [Wait].
 //
 // It returns the errors of [Expirable.Acquire], and:
-//   - ErrNotAcquired: no permit was free. The *NotAcquiredError has the time until the next permit
-//     expires, or Unset if the number of permits was never set.
+//   - ErrNotAcquired: no permit was free. The *NotAcquiredError has the time until the next permit expires. If the
+//     number of permits was never set, its field Unset is true instead.
 //   - ErrUnavailable: Redis did not reply within Wait or, without Wait, within the command timeout
 //
 // Redisson: tryAcquire.

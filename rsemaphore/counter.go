@@ -103,10 +103,11 @@ func (s counter) AddPermits(ctx context.Context, n int64) error {
 // It can return ErrUnavailable, ErrDenied, ErrInvalid, ErrClosed or the context's error.
 func (s counter) Exists(ctx context.Context) (bool, error) { return s.obj.KeyExists(ctx, opRead) }
 
-// Expire makes the semaphore expire after d, and reports whether it exists. d must be positive and is
-// rounded up to whole milliseconds. The acquired permits of an Expirable expire with it, and their
-// holders find out at the next renewal. A permit with a fixed lease isn't renewed, so its holder finds
-// out only at Release, and another caller may enter beside it. To clean up names, use WithLimit instead.
+// Expire makes the semaphore expire after d, and reports whether it exists. d must be positive and is rounded up to
+// whole milliseconds. The acquired permits of an Expirable expire with it, and their holders find out at the next
+// renewal. A permit with a fixed lease isn't renewed, so its holder finds out only at Release, and another caller may
+// acquire a permit while that holder is still working. To keep unused semaphores from staying in Redis, use WithLimit
+// instead of Expire.
 //
 // It returns the errors of TrySetPermits.
 func (s counter) Expire(ctx context.Context, d time.Duration) (bool, error) {
@@ -117,13 +118,13 @@ func (s counter) Expire(ctx context.Context, d time.Duration) (bool, error) {
 	return s.mutate(ctx, "expire", numbered.Operation{Verb: "expire", Args: []any{ttl}, Essential: true})
 }
 
-// Delete removes the semaphore and reports whether it existed. The acquired permits of an Expirable are
-// removed with it, and their holders find out at the next renewal, or with a fixed lease only at Release.
-// Waiters keep waiting until the number of permits is set again, unless they use WithLimit or WithDefault.
+// Delete removes the semaphore and reports whether it existed. The acquired permits of an Expirable are removed with
+// it, and their holders find out at the next renewal. The holder of a permit with a fixed lease finds out only at
+// Release. Waiters keep waiting until the number of permits is set again, unless they use WithLimit or WithDefault.
 //
-// Delete a semaphore only when it is not in use. Permits of a plain Semaphore that are released
-// afterwards, including those of a canceled Acquire, are added to the free permits of a semaphore that
-// is set up again.
+// Delete a semaphore only when it is not in use. Otherwise permits of a plain Semaphore can be released after the
+// deletion, including the permits of a canceled Acquire. If the semaphore is set up again, those permits are added to
+// its free permits.
 //
 // It returns the errors of TrySetPermits.
 func (s counter) Delete(ctx context.Context) (bool, error) {

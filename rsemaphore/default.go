@@ -11,34 +11,36 @@ import (
 )
 
 // WithDefault returns a semaphore of the same name that sets itself to n permits whenever its key is missing, even
-// after Delete or Expire. So it needs no TrySetPermits, and recovers when Redis loses its data, though not from an old
-// snapshot. The next acquire, Release, Drain or AddPermits creates the key. Until then Exists returns false, and
-// ReleaseIfExists does nothing. WithDefault sends no command and leaves s unchanged. If n is below 1 or above 2^53 - 1,
-// every call on the result returns ErrInvalid.
+// after Delete or Expire. So the semaphore needs no TrySetPermits, and recovers when Redis loses its data. It doesn't
+// recover if Redis restores the key from an old snapshot. The next acquire, Release, Drain or AddPermits creates the
+// key. Until then Exists returns false, and ReleaseIfExists does nothing. WithDefault sends no command and leaves s
+// unchanged. If n is below 1 or above 2^53 - 1, every call on the result returns ErrInvalid.
 //
 // n is also a ceiling for releases through the returned semaphore: a permit that would raise the number of free permits
-// above n is discarded without an error. After a data loss, more than n can be in use until that has discarded the
-// excess.
+// above n is discarded without an error. After a data loss, more than n permits can be in use until releases have
+// discarded the excess.
 //
-// Use the same n in every process, and don't use AddPermits. A larger n takes effect only after Delete, and a smaller n
-// gradually. An acquire that finds more than n permits free logs a warning. A stored number below n causes no warning,
-// because it looks the same as permits in use.
+// Use the same n in every process, and don't use AddPermits. If you raise n, the change takes effect only after Delete.
+// If you lower n, the change takes effect gradually, as released permits are discarded. An acquire that finds more than
+// n permits free logs a warning. A stored number below n causes no warning, because it looks the same as permits in
+// use.
 func (s *Semaphore) WithDefault(n int64) *Semaphore {
 	bounded := NewSemaphore(s.svc, s.Name())
 	bounded.setDefault(n)
 	return bounded
 }
 
-// WithDefault returns a semaphore of the same name that sets itself to n permits, less those in use, whenever its key
-// is missing. Prefer [Expirable.WithLimit] unless Java clients share the name, because this key never expires.
-// WithDefault sends no command and leaves e unchanged. If n is below 1 or above 2^53 - 1, every call on the result
-// returns ErrInvalid.
+// WithDefault returns a semaphore of the same name that recreates its key whenever the key is missing. It then sets the
+// number of free permits to n minus the permits in use. That key never expires, so prefer [Expirable.WithLimit] unless
+// Java clients share the name. WithDefault sends no command and leaves e unchanged. If n is below 1 or above 2^53 - 1,
+// every call on the result returns ErrInvalid.
 //
-// n is also a ceiling for the returned semaphore and its permits: permits above n are discarded when they are released
-// or expire. After a data loss, more than n can be in use until the lost permits end.
+// n is also a ceiling for the returned semaphore and its permits: while the total number of permits is above n, a
+// permit that is released or expires is discarded instead of becoming free. After a data loss, Redis no longer counts
+// the permits that were in use, so more than n can be in use until those permits end.
 //
-// Use the same n in every process. To change it, also call SetPermits with the new n. An acquire that finds another
-// total logs a warning.
+// Use the same n in every process. When you change n, also call SetPermits with the new value. An acquire logs a
+// warning if the total in Redis differs from n.
 func (e *Expirable) WithDefault(n int64) *Expirable {
 	bounded := NewExpirable(e.svc, e.Name())
 	bounded.setDefault(n)

@@ -40,14 +40,16 @@ func (p *Permit) Detach() (handle string, err error) {
 	return hold.Handle{Kind: HandleKind, Name: []byte(p.Name()), HolderID: p.ID()}.String(), nil
 }
 
-// Resume takes over a permit, given a handle from [Permit.Detach] or the ID of a permit acquired by any
-// client. The permit gets a new ID, so its previous holder loses it and a handle works only once. This
-// client then renews it, unless [Lease] gives it a fixed lease. If ctx is canceled during the call, or after
-// ErrNotReplicated, the handle stays valid, and the permit gets its earlier expiry back. That undo
-// must reach Redis within the new lease. If the reply is lost and Redis rejects the retry, the earlier expiry is
-// unknown, so the permit keeps the new lease.
+// Resume takes over a permit, given a handle from [Permit.Detach] or the ID of a permit acquired by any client. The
+// permit gets a new ID, so its previous holder loses it and a handle works only once. This client then renews the
+// permit, unless [Lease] gives it a fixed lease.
 //
-// It returns the errors of [Expirable.TryAcquire], and:
+// If ctx is canceled during the call, or if the call returns ErrNotReplicated, the client undoes the takeover: the
+// handle stays valid, and the permit gets its earlier expiry back. The undo must reach Redis before the new lease
+// expires. If the reply to the takeover is lost and Redis rejects the retry, the client doesn't know the earlier
+// expiry, so the permit keeps the new lease.
+//
+// Resume returns the errors of [Expirable.TryAcquire], and:
 //   - ErrInvalid: handle is neither a handle for a permit of this semaphore nor a permit ID
 //   - ErrNotHeld and ErrLost: the permit has expired, was released, or was already resumed
 func (e *Expirable) Resume(ctx context.Context, handle string, opts ...Option) (p *Permit, err error) {

@@ -39,9 +39,9 @@ var (
 // Redisson's RPermitExpirableSemaphore. All Expirable values with the same name, in any process, refer
 // to the same semaphore. Its methods are safe for concurrent use.
 //
-// A permit that is neither released nor renewed becomes free when its lease expires, and a waiter gets
-// it at that moment. Leases follow the server's clock. Java clients use their own clocks, so all clocks
-// must agree if they share the semaphore.
+// A permit that is neither released nor renewed becomes free when its lease expires, and a waiter gets it at that
+// moment. Leases follow the server's clock. Java clients use their own clocks, so if Java clients share the semaphore,
+// all clocks must agree.
 //
 // Set the number of permits with [Expirable.WithLimit]. If Java clients share the semaphore, store the number in Redis
 // with [Expirable.WithDefault] or TrySetPermits. Without any of these, Acquire blocks.
@@ -116,12 +116,14 @@ func (e *Expirable) Acquired(ctx context.Context) (int64, error) {
 }
 
 // Extend makes the lease of the permit with the given ID last at least d from now. It never shortens a lease. A fixed
-// lease is extended too, and the permit may have been acquired by any client. If another client acquired it with a
-// fixed lease, that client's context still ends with its own lease, and its Shutdown leaves the extended permit, unless
-// that client has itself extended it at least as far.
+// lease is extended too, and the permit may have been acquired by any client.
 //
-// With TLS, a command that gets no reply may be retried only after 5 s, and the call can fail before that. So call Extend
-// while well over 5 s remain, or let the client renew.
+// If another client acquired the permit with a fixed lease, the permit's context in that client still ends with the
+// lease that the client knows of. That client's Shutdown doesn't release the extended permit, unless that client has
+// itself extended the permit at least as far.
+//
+// With TLS, the client may take 5 s to retry a command that gets no reply, and Extend can fail before that retry. So
+// call Extend while well over 5 s of the lease remain, or use a lease that the client renews.
 //
 // Errors:
 //   - ErrNotHeld: the permit is unknown or has expired. If id is malformed, the error also matches ErrInvalid.

@@ -93,8 +93,8 @@ func (s *Semaphore) Acquire(ctx context.Context, n int64) error {
 // TryAcquire acquires n permits if they are free now, or become free within [Wait].
 //
 // It returns the errors of [Semaphore.Acquire], and:
-//   - ErrNotAcquired: too few permits were free. The *NotAcquiredError has the numbers wanted and
-//     free, or Unset if the number of permits was never set.
+//   - ErrNotAcquired: too few permits were free. The *NotAcquiredError says how many permits were wanted and how many
+//     were free. If the number of permits was never set, its field Unset is true instead.
 //   - ErrUnavailable: Redis did not reply within Wait or, without Wait, within the command timeout
 //   - ErrInvalid: opts contains an option other than Wait. Only [Expirable] supports Lease and
 //     holdfast.AtMost.
@@ -221,11 +221,12 @@ func (s *Semaphore) Available(ctx context.Context) (int64, error) {
 	return s.obj.Number(ctx, opRead)
 }
 
-// Drain acquires all free permits and returns their number. If that number is negative, Drain returns
-// it and resets it to 0.
+// Drain acquires all free permits and returns their number. If the number of free permits is negative, Drain returns
+// that negative number, and resets the number in Redis to 0.
 //
 // It returns the errors of TrySetPermits. After ErrUncertain the permits may have been acquired. If the error also
-// matches ErrNotReplicated, or Redis has denied the WAIT of holdfast.WithReplicas, they are released in the background.
+// matches ErrNotReplicated, or Redis has denied the WAIT of holdfast.WithReplicas, the permits are released in the
+// background.
 //
 // Redisson: drainPermits.
 func (s *Semaphore) Drain(ctx context.Context) (int64, error) {
