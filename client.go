@@ -248,8 +248,9 @@ func (c *Client) Logger() *slog.Logger { return c.logger }
 // unless [Lease] sets a fixed lease. If the handle is that of a multi lock and one member has been lost, Resume
 // releases the other members.
 //
-// If ctx is canceled during the call, the handle normally stays valid. It can become invalid if this client has another
-// read hold of the same lock, or if the network delays the canceled command for a long time.
+// If ctx is canceled during the call, the handle normally stays valid. The handle can become invalid if it belongs to a
+// read hold and this client has another read hold of the same lock. It can also become invalid if the network delays
+// the canceled command for a long time.
 //
 // Errors:
 //
@@ -287,13 +288,13 @@ func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option
 // return.
 //
 // Shutdown waits at most one command timeout for the releases, or two command timeouts if the client is extending a
-// permit. It then waits at most one more command timeout for requests in flight. It releases 1,000 names at a time. The
-// timeout restarts as long as Redis keeps replying to queued commands. If ctx ends, Shutdown returns at most 200 ms
-// later.
+// permit. It then waits at most one more command timeout for requests in flight. These timeouts restart as long as
+// Redis keeps replying to the commands in the client's queue. Shutdown releases 1,000 names at a time. If ctx ends,
+// Shutdown returns at most 200 ms later.
 //
 // Holds that aren't released by then are left to expire. The permits of a plain semaphore don't expire, so they may
-// leak. A permit with a fixed lease also stays acquired if another client has extended it beyond every lease that this
-// client has asked for.
+// leak. Shutdown also doesn't release a permit with a fixed lease if another client has extended that permit past the
+// latest expiry that this client has requested.
 //
 // The error of Shutdown joins the errors of the releases. It includes [ErrUncertain] if a request got no reply, or if a
 // function that keeps its lock hasn't returned.

@@ -65,8 +65,8 @@ var ErrUncertain = errs.ErrUncertain
 // A client with [WithoutReleaseErrors] returns nil instead. Without that option, check for ErrReleaseFailed directly
 // after each Do, and replace it with nil. There are two reasons not to pass it on. First, the error also matches its
 // cause, such as [ErrUnavailable] or the context's error, so callers can mistake it for a failure of the work. Second,
-// if Do calls are nested and the outer function returns this error, the outer function counts as failed. So the error
-// of the outer Do doesn't match ErrReleaseFailed.
+// if Do calls are nested and the outer function returns the ErrReleaseFailed of the inner Do, the outer Do treats that
+// as a failure of its function. The error of the outer Do then doesn't match ErrReleaseFailed.
 var ErrReleaseFailed = errs.ErrReleaseFailed
 
 // ErrDenied means that the call was rejected, and that a retry won't help until the cause is gone. The error wraps the

@@ -92,8 +92,8 @@ func (c *Client) Locks(ctx context.Context, pattern string) iter.Seq2[Info, erro
 // change. The state changes when a holder arrives or leaves, or when a waiter of a fair lock or a read-write lock
 // arrives or leaves. It also changes when the count, Info.Kind or Info.Job changes. A lease that runs down or is
 // renewed is not a change. Neither is a difference in Info.QueuedClients, in Info.Listeners, or in the fields that come
-// from [Client.Waits]. While a Watch call is subscribing to a name of KindCounter, that name can briefly appear as
-// KindSemaphore or KindLatch.
+// from [Client.Waits]. A name whose Kind is KindCounter can briefly appear as KindSemaphore or KindLatch while a Watch
+// call is subscribing to that name's channels.
 //
 // Watch reads the state after each pub/sub notification and at least once per second. It misses states that begin and
 // end between two reads.

@@ -123,8 +123,8 @@ func WithRenewBatch(n int) Option {
 	return validOption(func(s *settings) { s.batch = n })
 }
 
-// WithFairTimeout sets how long the queue of a fair lock keeps a waiter that has no wait limit of its own. That time
-// starts when the timeout of the preceding waiter in the queue ends.
+// WithFairTimeout sets how long the queue of a fair lock keeps a waiter that has no wait limit of its own. The timeouts
+// in the queue add up: a waiter's timeout starts when the timeout of the waiter ahead of it ends.
 //
 // The timeout matters mainly when a Redisson waiter dies, because the waiters behind it are blocked for that long. A
 // holdfast waiter sends a heartbeat every 5 s. The queue skips that waiter after 15 s without a heartbeat, or after d
@@ -140,7 +140,8 @@ func WithFairTimeout(d time.Duration) Option {
 
 // WithCommandTimeout sets how long a call keeps retrying when Redis doesn't reply. It applies to calls that don't wait
 // for a lock or permit. The default is 3 s. d must be between 1 ms and 1 minute. The [timeout of one reply] is derived
-// from d. With TLS, setting this option changes the timeout of one reply even if d is the default of 3 s.
+// from d. With TLS, passing the default of 3 s is not the same as omitting the option: it changes the timeout of one
+// reply.
 //
 // The time that a command spends in the client's queue doesn't count toward d as long as Redis keeps replying to
 // earlier commands. If your process runs under a CPU limit, calls can fail with [ErrUnavailable] although Redis is
@@ -237,8 +238,8 @@ func WithStringLocks() Option {
 }
 
 // WithTokenTTL makes the keys of a fenced lock, an election or a group's shard expire once that lock, election or shard
-// has had no holder for d. By default they never expire. d must be at least 1 s, and should be longer than the deploy
-// that adds the option. An ACL user needs the SET command.
+// has had no holder for d. By default they never expire. d must be at least 1 s, and should be longer than it takes to
+// deploy the option to all processes. An ACL user needs the SET command.
 //
 // The option implies [WithClockTokens], so tokens keep growing after their key has expired. Besides the conditions of
 // that option, two more apply:
@@ -369,14 +370,14 @@ func cleanLabel(s string) string {
 // Set it in production. go-redis logs separately to stderr; see [RedisLogger].
 //
 // Without this option, the client logs to [slog.Default], but only errors, warnings about your set-up or code, and
-// calls that have been blocked for 10 s. It omits repeated records. [Three rules] describe what is shown.
-// WithLogger(slog.New(slog.DiscardHandler)) silences the client.
+// calls that have been blocked for 10 s. It omits repeated records. The manual lists the [three rules] that decide
+// which records are logged. WithLogger(slog.New(slog.DiscardHandler)) silences the client.
 //
 // The handler runs on a background goroutine, so it never delays a call, a renewal or the end of a hold. If it
 // falls 65,536 records behind, further records are dropped and a warning reports their number. [Client.Close] waits
 // up to 2.1 s for the queue to drain, so call it before the process exits.
 //
-// [Three rules]: https://github.com/holdfast-go/holdfast/blob/main/docs/logs.md#without-a-logger
+// [three rules]: https://github.com/holdfast-go/holdfast/blob/main/docs/logs.md#without-a-logger
 func WithLogger(log *slog.Logger) Option {
 	if log == nil {
 		return invalidOption("WithLogger(nil): omit the option instead")
@@ -410,9 +411,9 @@ func checkContext(ctx context.Context, call string) error {
 	return nil
 }
 
-// WithLoadSheddingAbove sets the rate of new calls up to which the client never sheds load. The rate is in calls per
-// second to each server. Acquiring a lock and releasing it count as one call. The default is 500. callsPerSecond must
-// not be negative.
+// WithLoadSheddingAbove sets the threshold for load shedding: the client never sheds load while its rate of new calls
+// is at or below callsPerSecond. The rate is in calls per second to each server. Acquiring a lock and releasing it
+// count as one call. The default is 500. callsPerSecond must not be negative.
 //
 // Above that rate, the client sheds load if callers give up because replies are slow, or if replies take more than
 // 500 ms. It then sends only as many calls as Redis serves promptly, but at least callsPerSecond. The other calls are
@@ -429,10 +430,11 @@ func checkContext(ctx context.Context, call string) error {
 // Keep the default, except in these two cases:
 //
 //   - Use 0 if many clients, each below the rate, can together saturate their Redis. INFO commandstats shows whether
-//     scripts take most of the server's CPU time at your peak load. A rate of 0 helps only in a short overload. In a
-//     long overload, Redis serves fewer and fewer calls of a large fleet, and sometimes hardly any. With 0, the clients
-//     also shed most calls needlessly if something else makes Redis slow. Don't use 0 if a round trip can take a fifth
-//     of the time that callers allow for a call: most calls may then be shed for a minute or more.
+//     scripts take most of the server's CPU time at your peak load. A rate of 0 helps only in a short overload. If
+//     there are many clients and the overload lasts long, the throughput of Redis keeps falling, sometimes almost to
+//     zero. With 0, the clients also shed most calls needlessly if something else makes Redis slow. Don't use 0 if a
+//     round trip can take a fifth of the time that callers allow for a call: most calls may then be shed for a minute
+//     or more.
 //   - Use a rate above your peak, or math.MaxInt, if one client exceeds 500 calls per second and other clients or
 //     applications make its Redis slow. The risk is that all calls may miss their deadlines if this client itself
 //     overloads Redis.

@@ -47,10 +47,10 @@ func WithOwnerID(ctx context.Context, id string) context.Context {
 
 // WithInnerOwner is like [WithOwner], but the new owner can still re-enter the holds that ctx derives from.
 //
-// Use it in code that can't pass on the context of its latest hold. Call WithInnerOwner before acquiring that hold, and
-// use the returned context to acquire that hold and all later holds. If you call WithInnerOwner only after acquiring
-// that hold, the new owner can't re-enter the hold, and would wait for the lock. Goroutines that share the returned
-// context don't exclude each other.
+// Use it in code that acquires a hold but can't pass that hold's context to its nested calls. Call WithInnerOwner
+// first, and then use the returned context to acquire that hold and all later holds. The order matters: if you acquire
+// the hold before you call WithInnerOwner, the new owner can't re-enter the hold, and would wait for the lock.
+// Goroutines that share the returned context don't exclude each other.
 func WithInnerOwner(ctx context.Context) context.Context { return owner.WithInner(ctx, owner.New()) }
 
 // OwnerID returns the ID of the explicit owner of ctx. If ctx has no explicit owner but derives from a hold, it returns

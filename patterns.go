@@ -145,7 +145,8 @@ type Result struct {
 //   - [ErrNotAcquired] if another call is running, or if the caller holds the lock with that name.
 //   - The error of fn. That can be the ErrNotAcquired of another lock; NotAcquiredError.Name tells which lock was busy.
 //   - [ErrLost], [ErrUncertain] or another error if storing the result failed. Result.Value is still the value of fn.
-//   - [ErrNotReplicated] if too few replicas acknowledge a stored result. The call then doesn't replay that result.
+//   - [ErrNotReplicated] if the call finds a stored result, but too few replicas acknowledge that result. The call then
+//     returns this error instead of the result.
 //   - [ErrInvalid] if fn is nil, or keep is less than a millisecond.
 //   - The other errors of TryLock.
 func (c *Client) Idempotent(ctx context.Context, name string, keep time.Duration,

@@ -48,15 +48,15 @@ func (c *Client) Ping(ctx context.Context) error {
 }
 
 // Diagnose runs the checks of [Client.Ping] and a few advisory checks, and returns the result of each, as the command
-// "holdfast doctor" prints them. It blocks like Ping. On a slow Redis, it can take as long as a few dozen replies.
-// Locks work unless a result is [CheckFailed]. On a cluster each result is the worst of all primaries. The checks are,
-// in this order:
+// "holdfast doctor" prints them. It blocks like Ping. If Redis is slow, Diagnose can take a few dozen times as long as
+// one reply. Locks work unless a result is [CheckFailed]. On a cluster each result is the worst of all primaries. The
+// checks are, in this order:
 //
 //   - connection: whether Redis replies, and accepts the password and the database. The check also warns about a
 //     duration that seems to lack a unit, and about a stray character in the prefix.
-//   - tls: whether the handshake succeeds, the connection is encrypted, and the server's certificate is verified. The
-//     check also says if the operating system doesn't report unacknowledged packets. The client needs those reports to
-//     keep its connections open while Redis stalls.
+//   - tls: whether the handshake succeeds, the connection is encrypted, and the server's certificate is verified. To
+//     keep its connections open while Redis stalls, the client needs the operating system to report unacknowledged
+//     packets. If the operating system doesn't report them, the result of this check says so.
 //   - version: Redis 6.2 or later.
 //   - topology: whether the kind of go-redis client suits the server, whether every slot has a primary, and whether the
 //     sentinels in the URL of [Open] agree on the primary.

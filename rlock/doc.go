@@ -26,12 +26,12 @@
 //
 // If the outer hold has a renewed lease, a re-entry is acquired and released without waiting for Redis, so it works
 // during an outage. Releasing such a re-entry can't detect that Redis has lost the lock. Only releasing the outer hold
-// can detect that, within the limit that [Hold.Unlock] describes.
+// can detect the loss, and even that release can miss it; see [Hold.Unlock].
 //
-// A re-entry does wait for Redis if it asks for something new: [Lease], [AtLeast], [MayStay], a resumed hold, or the
-// first fencing token. It also waits while a Detach is in flight, and a re-entry of a QuorumLock may wait too.
-// Releasing an outermost hold waits for Redis. For a read-write lock, so does releasing the last write hold or a hold
-// that was extended.
+// A re-entry does wait for Redis if it has the option [Lease], [AtLeast] or [MayStay], if it resumes a detached hold,
+// or if it needs a fencing token and none of the existing holds has one. It also waits while a Detach is in flight, and
+// a re-entry of a QuorumLock may wait too. Releasing an outermost hold waits for Redis. For a read-write lock, a
+// release also waits for Redis if the hold is the last remaining write hold, or if the hold was extended.
 //
 // # Order of waiters
 //

@@ -14,8 +14,8 @@ import (
 // than all earlier tokens for the same name, so a resource can reject the writes of an earlier holder; see module
 // fence.
 //
-// A re-entry keeps the current token, if one of the existing holds is fenced. A FencedLock and another kind of lock
-// with the same name exclude each other, but the holds of the other kind have no token.
+// If one of the existing holds has a token, a re-entry gets that same token. A FencedLock and another kind of lock with
+// the same name exclude each other, but the holds of the other kind have no token.
 //
 // The last token is in a key that never expires, unless the client has holdfast.WithTokenTTL. If Redis loses that key,
 // the tokens start again at 1. Use holdfast.WithClockTokens to keep them growing, or call [FencedLock.RaiseToken] after

@@ -45,9 +45,9 @@ type Locker interface {
 	//     timeout (3 s by default, see holdfast.WithCommandTimeout).
 	TryLock(ctx context.Context, opts ...Option) (*Hold, error)
 
-	// Unlock releases the latest hold that was acquired with ctx, or that is nested in such a hold. If
-	// there is no such hold, it releases the innermost hold from whose Context ctx derives. It sends the
-	// release even if ctx is already done.
+	// Unlock releases one hold, which ctx identifies. It looks at the holds that were acquired with ctx and the holds
+	// that are nested in them, and releases the latest. If there are no such holds, it looks at the holds whose
+	// contexts ctx derives from, and releases the innermost. It sends the release even if ctx is already done.
 	//
 	// Prefer [Hold.Unlock]. A context that has neither a hold nor an explicit owner releases nothing, even if it
 	// was passed to Lock, because another goroutine may have locked with the same context. The client then logs a
@@ -96,8 +96,8 @@ type Locker interface {
 	//
 	// If Redis replies, its answer is the result. Without a reply, as in an outage or if ctx is done, IsHeld returns an
 	// error together with a result from the client's own state. That result is true until the hold's lease ends, so a
-	// caller that ignores the error still unlocks. The client's state reflects a loss that a renewal has found, but not
-	// a loss that only an earlier query has found.
+	// caller that ignores the error still unlocks. The client updates its state when a renewal finds that the lock was
+	// lost, but not when a query such as IsHeld finds that.
 	//
 	// Errors are those of IsLocked, and ErrNoOwner if ctx derives from no hold and has no explicit owner.
 	IsHeld(ctx context.Context) (bool, error)

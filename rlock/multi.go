@@ -33,9 +33,10 @@ import (
 //
 // Other callers can still overtake a call repeatedly, in these cases:
 //
-//   - The members after the first are so busy that waiting for all of them takes over a second. An example is four
-//     members that each have a queue of 400 ms. With a round trip of 2 ms, the wait also reaches a second if about 20
-//     clients saturate a plain or fenced lock with renewed leases. On a slower link, fewer clients are enough.
+//   - The members after the first are so busy that waiting for all of them takes over a second. That happens, for
+//     example, with four members that each have a wait of 400 ms. The wait for a single plain or fenced lock can also
+//     reach a second. With renewed leases and a round trip of 2 ms, that takes about 20 clients that saturate the lock.
+//     On a slower link, fewer clients are enough.
 //   - The client gets no notifications, and several members are saturated.
 //   - Other code nests the same locks in another order. Suppose that a call holds some members while it waits for
 //     another member, and that one holder keeps that member throughout the wait. For up to 30 s afterwards, the
@@ -136,8 +137,9 @@ func (l *MultiLock) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
 // allow for one round trip per member. A Lease must allow for the same time plus one more round trip.
 //
 // With more than 16 members, the call tries several members at once, and tries a busy member twice. It may then briefly
-// hold members that come after the busy one, so two racing calls can both fail. The same applies to a multi lock of any
-// size that is a member of a quorum, or of another multi lock whose call waits.
+// hold members that come after the busy one, so two racing calls can both fail. A multi lock of any size behaves in the
+// same way if it is a member of a quorum, or if it is a member of another multi lock and the call on that outer lock
+// waits.
 //
 // All members of a nested multi lock count toward the limit of 16. Any other Locker counts as one member. Each multi
 // lock sorts only its own members, so two racing calls with nested multi locks can both fail, however few members they

@@ -19,14 +19,14 @@ func NonReentrant() LockOption { return func(c *config) { c.nonReentrant = true 
 // Semaphores, latches and limiters use the same type.
 type Option = hold.Option
 
-// Wait limits the time that an acquisition waits to d. If d is zero or negative, the call doesn't
-// wait. Without this option, TryLock doesn't wait and Lock waits until its context is done.
+// Wait sets d as the limit on how long an acquisition waits. If d is zero or negative, the call doesn't wait. Without
+// this option, TryLock doesn't wait and Lock waits until its context is done.
 //
 // Give d a unit: Wait(5) is 5 ns. If d is positive but below a millisecond, the error of a busy lock suggests a missing unit.
 //
 // A call can take longer than d:
-//   - If Redis is unresponsive, a call that waits takes at least 500 ms, and may return up to
-//     250 ms or four round trips after d. A MultiLock may return up to two command timeouts after d.
+//   - If Redis is unresponsive, a call that waits takes at least 500 ms, however short d is. It may also overrun d by
+//     up to 250 ms or four round trips, whichever is longer. A MultiLock may return up to two command timeouts after d.
 //   - A QuorumLock retries a split vote for up to the command timeout, however short d is. Without a split vote, it may
 //     return a few round trips after d, or a second after d if servers are unresponsive.
 func Wait(d time.Duration) Option { return hold.Wait(d) }
@@ -36,10 +36,10 @@ func Wait(d time.Duration) Option { return hold.Wait(d) }
 // client's lease (30 s by default), which is renewed until Unlock.
 //
 // If Redis loses the lock, the hold's context is still canceled within a third of the client's lease. To detect such a
-// loss, the client checks the lock in Redis at that interval, but only after [Hold.Context] has been called, or while
-// another call of this client is waiting for the hold to end. Otherwise the client checks only after it has refused a
-// call because of the hold, and at most once per interval. Until Redis answers that check, the client keeps refusing
-// calls, however long ago the lock was lost.
+// loss, the client checks the lock in Redis at that interval. These regular checks run only after [Hold.Context] has
+// been called, or while another call of this client is waiting for the hold to end. Without regular checks, the client
+// checks the lock only after the hold has made another call of this client fail, such as a TryLock. It does so at most
+// once per interval. Until Redis answers that check, such calls keep failing, even if the lock was lost long ago.
 //
 // Unlike in Redisson, a re-entry with Lease doesn't restart the lease of the outer hold. Use [Hold.Extend] for that.
 //
@@ -55,7 +55,8 @@ func Lease(d time.Duration) Option { return hold.Lease(d) }
 // Use AtLeast for a scheduled job. Without it, a process that starts late can find the lock already released, and run
 // the job again. Set d above the clock skew, plus any delay in starting the job, plus the command timeout (3 s by
 // default). Keep d below the interval between runs, or the next run is skipped. If d is below the command timeout, a
-// delayed attempt can reach Redis after d has passed, and keep the lock busy for one lease.
+// command to acquire the lock can be delayed, and reach Redis only after d has passed. That command can then keep the
+// lock busy for one lease.
 //
 // For a MultiLock or QuorumLock, d starts when the whole lock is acquired. A read-write lock stays reserved in the mode
 // in which the client last held it.
@@ -66,10 +67,11 @@ func AtLeast(d time.Duration) Option { return hold.AtLeast(d) }
 // longer. Zero means no limit, and any other d below a millisecond is ErrInvalid.
 //
 // When d has passed since the grant, the contexts of the hold and its re-entries are canceled with ErrHeldTooLong,
-// which matches ErrLost. One safety margin later the lock is released, whether or not the holder has returned. That
-// margin is about 1% of the client's lease (300 ms by default), or of a shorter fixed lease. If Unlock is called during
-// the margin, it releases the lock at once and returns ErrHeldTooLong. Other locks that were acquired inside the hold
-// stay held, so give each its own AtMost. Use a fencing token if a holder that ignores its context could do harm.
+// which matches ErrLost. One safety margin later the lock is released, whether or not the holder has returned. The
+// margin is about 1% of the client's lease, so it is 300 ms by default. If the hold has a shorter fixed lease, the
+// margin is about 1% of that lease. If Unlock is called during the margin, it releases the lock at once and returns
+// ErrHeldTooLong. Other locks that were acquired inside the hold stay held, so give each its own AtMost. Use a fencing
+// token if a holder that ignores its context could do harm.
 //
 // [AtLeast] still applies. Extend doesn't move the limit, and Detach returns ErrInvalid. For a MultiLock or QuorumLock,
 // d starts when the whole lock is acquired.

@@ -53,8 +53,9 @@ import (
 // Wait time well below the AtLeast time. Otherwise a waiter acquires the lock when the reservation ends, and runs the
 // job again.
 //
-// While a server is down, its client logs a warning for each member that is lost, so name the server in each client's
-// logger. Shutdown of that client takes seconds, so shut the clients down concurrently, with a deadline.
+// While a server is down, its client logs a warning for each member that is lost, so give each client a logger that
+// identifies its server. Shutdown takes seconds for a client whose server is down, so shut the clients down
+// concurrently, with a deadline.
 //
 // [How to do distributed locking]: https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-locking.html
 // [Is Redlock safe?]: http://antirez.com/news/101

@@ -118,9 +118,9 @@ func (e *Expirable) Acquired(ctx context.Context) (int64, error) {
 // Extend makes the lease of the permit with the given ID last at least d from now. It never shortens a lease. A fixed
 // lease is extended too, and the permit may have been acquired by any client.
 //
-// If another client acquired the permit with a fixed lease, the permit's context in that client still ends with the
-// lease that the client knows of. That client's Shutdown doesn't release the extended permit, unless that client has
-// itself extended the permit at least as far.
+// Suppose that client A acquires a permit with a fixed lease, and client B extends it. The permit's context in A still
+// ends when the lease that A knows of expires. A's Shutdown doesn't release the permit, unless A has itself extended
+// the permit at least as far as B has.
 //
 // With TLS, the client may take 5 s to retry a command that gets no reply, and Extend can fail before that retry. So
 // call Extend while well over 5 s of the lease remain, or use a lease that the client renews.

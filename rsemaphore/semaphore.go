@@ -225,8 +225,8 @@ func (s *Semaphore) Available(ctx context.Context) (int64, error) {
 // that negative number, and resets the number in Redis to 0.
 //
 // It returns the errors of TrySetPermits. After ErrUncertain the permits may have been acquired. If the error also
-// matches ErrNotReplicated, or Redis has denied the WAIT of holdfast.WithReplicas, the permits are released in the
-// background.
+// matches ErrNotReplicated, or if Redis has denied the WAIT command that holdfast.WithReplicas needs, the permits are
+// released in the background.
 //
 // Redisson: drainPermits.
 func (s *Semaphore) Drain(ctx context.Context) (int64, error) {
