@@ -296,8 +296,9 @@ func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option
 // leak. Shutdown also doesn't release a permit with a fixed lease if another client has extended that permit past the
 // latest expiry that this client has requested.
 //
-// The error of Shutdown joins the errors of the releases. It includes [ErrUncertain] if a request got no reply, or if a
-// function that keeps its lock hasn't returned.
+// The error of Shutdown joins the errors of the releases. It includes [ErrUncertain] if a request got no reply, if a
+// function that keeps its lock hasn't returned, or if a lock can't be released because the go-redis client of [New] was
+// closed first.
 func (c *Client) Shutdown(ctx context.Context) error {
 	if err := checkContext(ctx, "Shutdown"); err != nil || task.IsClosed(c.services.Tasks.Done()) {
 		return errors.Join(err, c.Close())

@@ -88,9 +88,9 @@ func (s *Services) Drain(ctx context.Context, site hold.CallSite) error {
 			"pass a fresh one, such as context.Background(), when the work has finished", "locks", left.Locks, "permits", left.Permits, "asked", site)
 	}
 	s.NoteReleaseError(failed)
-	wasClosedFirst := s.releaseFoundClosed.Load() && (failed != nil || !isIdle)
+	wasClosedFirst := s.releaseFoundClosed.Load()
 	if wasClosedFirst {
-		s.WarnAboutCode(site, "holdfast: the go-redis client was closed before Shutdown, so the holds are left to expire: "+
+		s.WarnAboutCode(site, "holdfast: the go-redis client was closed before Shutdown, so a release has failed: "+
 			"call Shutdown first, and then close the go-redis client", "asked", site)
 	}
 	switch {
@@ -111,7 +111,7 @@ func (s *Services) Drain(ctx context.Context, site hold.CallSite) error {
 }
 
 // NoteReleaseError records whether a release has failed because the user had closed the go-redis client. Drain can't tell
-// that from the releases that it makes itself: an Unlock, a leader or a canceled call may have made the only one.
+// that from the releases that it makes itself: an Unlock, a Release, a leader or a canceled call may have made the only one.
 func (s *Services) NoteReleaseError(err error) {
 	if !s.OwnsTransport && errors.Is(err, script.ErrTransportClosed) {
 		s.releaseFoundClosed.Store(true)

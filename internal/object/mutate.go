@@ -71,7 +71,8 @@ func (o *Object) mutate(ctx context.Context, op string, operation numbered.Opera
 
 var errForeignKey = errors.New("the key holds another kind of value, as when a lock and a semaphore share a name")
 
-// warnIfRefused logs the reply to an operation that gives something back, if Redis has refused that operation.
+// warnIfRefused logs the reply to an operation that gives something back, if Redis has refused that operation. Shutdown
+// logs a closed go-redis client.
 func (o *Object) warnIfRefused(onCancel numbered.OnCancel, reply numbered.Reply) {
 	switch {
 	case onCancel != numbered.Deliver:
@@ -79,6 +80,8 @@ func (o *Object) warnIfRefused(onCancel numbered.OnCancel, reply numbered.Reply)
 		o.Svc.WarnRefusedRelease(0, o.name, errForeignKey)
 	case errors.Is(reply.Err, errs.ErrDenied) && !script.Temporary(reply.Err):
 		o.Svc.WarnRefusedRelease(0, o.name, reply.Err)
+	default:
+		o.Svc.NoteReleaseError(reply.Err)
 	}
 }
 

@@ -67,6 +67,15 @@ func TestShutdownAfterTheGoRedisClientWasClosedNamesTheOrder(t *testing.T) {
 	})
 }
 
+func TestShutdownNamesTheOrderAfterAFailedReleaseOfPermits(t *testing.T) {
+	playEach(t, 1, map[string]blockingCall{"plain": blockingCalls["semaphore"], "expirable": blockingCalls["expirable"]}, func(s scene, call blockingCall) {
+		c := s.client("app")
+		require.ErrorIs(s, call(s.Ctx, c, func() { require.NoError(s, s.Redis(c).Close()) }), redis.ErrClosed)
+		require.NoError(s, c.Shutdown(s.Ctx))
+		require.Len(s, s.logged(closedFirstWarning), 1)
+	})
+}
+
 func TestShutdownBlamesTheOrderOnlyIfAReleaseFoundTheClientClosed(t *testing.T) {
 	play(t, func(s scene) {
 		idle, cutOff := s.client("idle"), s.client("cut-off")
