@@ -83,13 +83,17 @@ func parseUpToComment(expression string) (timetable, error) {
 	return timetable{next: calendar{spec, zone}.next, ambiguity: f.ambiguity(spec)}, nil
 }
 
-// blameSpaces returns errSpaces if spaces seem to have split a field of an invalid expression, and otherwise err.
+// blameSpaces returns errSpaces if an invalid expression is valid without the spaces around its operators, and otherwise err.
 func blameSpaces(words []string, err error) error {
 	joined := strings.Fields(spacedOperator.ReplaceAllString(strings.Join(words, " "), "$1"))
-	if len(joined) < len(words) && len(joined) >= leastFields {
-		return errSpaces
+	f, joinedErr := newFields("", joined)
+	if joinedErr == nil {
+		_, joinedErr = f.compile()
 	}
-	return err
+	if joinedErr != nil {
+		return err
+	}
+	return errSpaces
 }
 
 func parseInterval(duration string, zone *time.Location) (timetable, error) {

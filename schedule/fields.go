@@ -14,8 +14,7 @@ import (
 )
 
 const (
-	fieldOrder  = "the fields are [second] minute hour day month weekday [year]"
-	leastFields = 5
+	fieldOrder = "the fields are [second] minute hour day month weekday [year]"
 	// searchYears is the longest gap between due times: that of a fifth Monday in February, around 2100.
 	searchYears = 40
 )
@@ -45,7 +44,7 @@ type fields struct {
 }
 
 func newFields(zonePrefix string, words []string) (fields, error) {
-	if len(words) < leastFields || len(words) > 7 {
+	if len(words) < 5 || len(words) > 7 {
 		return fields{}, fmt.Errorf("expected 5 to 7 fields, found %d; %s", len(words), fieldOrder)
 	}
 	f := fields{zonePrefix: zonePrefix}
