@@ -68,4 +68,4 @@ if [ -z "${HOLDFAST_TEST_IMAGE:-}" ]; then
   HOLDFAST_TEST_IMAGE=$(scripts/image.sh) || not_run "the image cannot be built"
 fi
 export HOLDFAST_TEST_IMAGE GOWORK="$PWD/go.work"
-go test -tags verify -race -count=1 -timeout 5m "$@" ./integration/containers
+CGO_ENABLED=1 go test -tags verify -race -count=1 -timeout 5m "$@" ./integration/containers
