@@ -6,7 +6,8 @@
 #   scripts/verify.sh --list
 #
 #   LONG           1 runs the long form of each part that has one: the functions long_… below
-#   SEED, KIND     replay one history or workload of the parts histories and liveness; KIND alone selects a primitive
+#   SEED, KIND     replay one history or workload of the parts histories and liveness; KIND alone selects a primitive.
+#                  In the part compare, SEED is that of each load's first run
 #   RUN            selects tests of the part redisson, and of TestLoad in the part load, such as fair/overload; in the
 #                  part compare, it selects loads
 #   RELEASE        the commit with which the part compare compares this tree (the last release)

@@ -26,7 +26,7 @@ type load struct {
 	names   int           // that each get the traffic; 1 by default
 	permits int           // of a semaphore; 1 by default
 	reads   int           // the percentage of the calls of a write lock that read instead
-	poll    time.Duration // the clients' poll interval; 5 s by default
+	poll    time.Duration // the clients' poll interval; the version's own by default
 	guest   guest
 }
 

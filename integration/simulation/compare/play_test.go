@@ -60,7 +60,7 @@ func (r *run) setUp(v version) {
 		if r.channels.has(i) {
 			user = server.WithChannels
 		}
-		c, err := v(s.Dial(0, bubble.RoundTrip, user.LogIn), cmp.Or(r.poll, 5*time.Second))
+		c, err := v(s.Dial(0, bubble.RoundTrip, user.LogIn), r.poll)
 		require.NoError(s, err)
 		s.Cleanup(func() { assert.NoError(s, c.Close()) })
 		r.fleet[i] = c

@@ -16,9 +16,13 @@ import (
 
 type client struct{ *holdfast.Client }
 
-// New returns a client with the given poll interval, and otherwise the default options.
+// New returns a client with the default options, except for a poll interval that isn't 0.
 func New(rdb *redis.Client, poll time.Duration) (call.Client, error) {
-	c, err := holdfast.New(rdb, holdfast.WithPollFallback(poll))
+	var opts []holdfast.Option
+	if poll != 0 {
+		opts = append(opts, holdfast.WithPollFallback(poll))
+	}
+	c, err := holdfast.New(rdb, opts...)
 	if err != nil {
 		return nil, err
 	}
