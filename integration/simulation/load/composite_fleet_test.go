@@ -11,6 +11,9 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 )
 
 func TestCompositeLocksCostTheSameInAnyFleet(t *testing.T) {
@@ -161,4 +164,31 @@ func TestQuorumGrantsAFreeLockUntilTheDeadline(t *testing.T) {
 			require.NoError(t, l.Do(ctx, func(context.Context) error { return nil }))
 		})
 	}
+}
+
+// Each client that passes a lock among its owners delays the multi lock. docs/benchmarks.md quotes the waits.
+func TestMultiLockIsServedBesideOwnersOnASlowLink(t *testing.T) {
+	const clients, workers, calls = 8, 4, 5 // workers are of each client, for each member
+	const roundTrip, work = 10 * time.Millisecond, 2 * time.Millisecond
+	t.Parallel()
+	bubble.Play(t, func(s *bubble.Scene) {
+		names := []string{"a", "b", "c"}
+		var crowd []*holdfast.Client
+		for range clients {
+			crowd = append(crowd, s.Client(s.Dial(0, roundTrip)))
+		}
+		hold := func(context.Context) error { time.Sleep(work); return nil }
+		defer inLoops(s, clients*len(names)*workers, func(ctx context.Context, i int) {
+			if err := crowd[i%clients].Lock(names[i/clients%len(names)]).Do(holdfast.WithOwner(ctx), hold); ctx.Err() == nil {
+				assert.NoError(s, err)
+			}
+		})()
+		time.Sleep(2 * time.Second)
+		c := s.Client(s.Dial(0, roundTrip))
+		for range calls {
+			began := time.Now()
+			require.NoError(s, c.MultiLock(c.Lock("a"), c.Lock("b"), c.Lock("c")).Do(s.Ctx, hold, holdfast.Wait(time.Minute)))
+			s.Logf("served after %v", time.Since(began).Round(100*time.Millisecond))
+		}
+	})
 }
