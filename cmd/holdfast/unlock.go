@@ -66,7 +66,7 @@ func (c *unlockCmd) Run(p *program) error {
 				}
 				fmt.Fprintf(p.stdout, "removed holder: %s, %s, id %s\n", h, formatTTL(h.TTL, true), escape(h.Owner))
 			}
-			fmt.Fprintln(p.stdout, "note: this was the holder just before the release; on a busy name the lock may have passed on, and the next holder was removed instead")
+			fmt.Fprintln(p.stdout, "note: this is who held the lock just before the release; on a busy name the lock may have passed on, so a later holder may have been removed")
 		}
 		return c.result(opened, before.HolderCount > 0, err)
 	})

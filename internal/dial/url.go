@@ -51,10 +51,10 @@ type TLS struct {
 }
 
 const (
-	forms        = "write redis://host:6379/0, rediss://…, unix://…, redis+sentinel://… or redis+cluster://…"
-	escapeAdvice = "escape special characters of the password, such as %23 for #, %2F for /, %3F for ?, %40 for @ and %25 for %; " + slipAdvice
-	// slipAdvice quotes nothing and has no condition, because a password can look like a comment or a variable.
-	slipAdvice = "or the URL may end in a comment, or contain an unexpanded variable"
+	forms = "write redis://host:6379/0, rediss://…, unix://…, redis+sentinel://… or redis+cluster://…"
+	// escapeAdvice always has its second part, and quotes nothing, because a password can look like a comment or a variable.
+	escapeAdvice = "escape special characters of the password, such as %23 for #, %2F for /, %3F for ?, %40 for @ and %25 for %; " +
+		"or the URL may end in a comment, or contain an unexpanded variable"
 )
 
 func invalid(format string, args ...any) error { return errs.Invalid("Redis URL "+format, args...) }
@@ -202,7 +202,7 @@ func (u *URL) addHost(text string) error {
 	}
 	match := hostAndPort.FindStringSubmatch(text)
 	if match == nil {
-		return invalid("has an invalid host or port: %s; %s", advice, slipAdvice)
+		return invalid("has an invalid host or port: %s; or the URL may contain an unexpanded variable", advice)
 	}
 	host := cmp.Or(match[2], "localhost")
 	if match[1] != "" {
