@@ -23,8 +23,8 @@ func (c *Client) ByName() *NamedLocks { return &c.byName }
 // goroutine may unlock them. They are renewed until they are unlocked; canceling the context of Lock doesn't release
 // them.
 //
-// Even if a lock is lost, other callers of this client can't lock that name until the former holder has unlocked it. So
-// a late Unlock never releases the lock of a later caller.
+// Even if a lock is lost, other callers of this client can't lock that name until the lost lock has been unlocked. So a
+// late Unlock never releases the lock of a later caller.
 type NamedLocks struct {
 	client *Client
 	taken  byname.Table

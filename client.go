@@ -283,14 +283,15 @@ func (c *Client) Resume(ctx context.Context, handle string, opts ...rlock.Option
 // work under its locks has finished. Pass a fresh context, because Shutdown releases nothing if ctx is already done.
 //
 // Work that is still running is no longer protected: its context is canceled with [ErrReleased]. The exception is a
-// function that is run by an election, a group, a [Job], [Ensure] or [Client.Idempotent]. Such a function keeps its
-// lock while it runs. Its context is canceled with ErrClosed, and Shutdown waits up to the command timeout for it to
-// return.
+// function that is run by an election, a group, a [Job], [Ensure] or [Client.Idempotent]. Shutdown doesn't take the
+// lock away from such a function. It cancels the function's context with ErrClosed, and waits up to the command timeout
+// for the function to return. If the function takes longer, its lock is no longer renewed, and is left to expire.
 //
-// Shutdown waits at most one command timeout for the releases, or two command timeouts if the client is extending a
-// permit. It then waits at most one more command timeout for requests in flight. These timeouts restart as long as
-// Redis keeps replying to the commands in the client's queue. Shutdown releases 1,000 names at a time. If ctx ends,
-// Shutdown returns at most 200 ms later.
+// Shutdown waits at most one command timeout for a release, or two command timeouts if the client is extending a
+// permit. It releases 1,000 names at a time, so with more names these waits can add up. It then waits at most one more
+// command timeout for requests in flight. These timeouts restart as long as Redis keeps replying to the commands in the
+// client's queue. Finally, Shutdown closes the client as [Client.Close] does. If ctx ends, Shutdown returns at most
+// 200 ms later.
 //
 // Holds that aren't released by then are left to expire. The permits of a plain semaphore don't expire, so they may
 // leak. Shutdown also doesn't release a permit with a fixed lease if another client has extended that permit past the

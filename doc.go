@@ -5,8 +5,8 @@
 //		return ship(ctx, order)
 //	}, holdfast.Wait(5*time.Second))
 //
-// Do blocks until it has the lock, the time set by [Wait] has elapsed, or ctx is done. It then calls the function, and
-// releases the lock. See [rlock.Locker] for the methods that all locks share.
+// Do blocks until it has the lock, the time set by [Wait] has elapsed, or ctx is done. If it gets the lock, it calls
+// the function, and then releases the lock. See [rlock.Locker] for the methods that all locks share.
 //
 // # Open a client
 //

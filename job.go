@@ -54,9 +54,9 @@ type Job struct {
 // successful run.
 //
 // During a deploy that changes the schedule, the job runs at the due times of both the old and the new schedule. But a
-// due time of one schedule can be missed if it is within a minute of a run of the other schedule. Only old processes
-// run a due time that exists only in the old schedule. If such a run is still in progress or failing when the last old
-// process stops, it isn't retried.
+// due time of one schedule can be missed if it falls during a run of the other schedule, or within a minute after that
+// run. Only old processes run a due time that exists only in the old schedule. If such a run is still in progress or
+// failing when the last old process stops, it isn't retried.
 //
 // To run a job by hand, call its function with the due time while you hold its lock. Use Lock(name), or
 // "holdfast run --prefix PREFIX NAME --wait forever -- COMMAND" with the service's prefix. A manual run doesn't change

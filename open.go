@@ -31,8 +31,8 @@ import (
 // bare number means seconds. The following parameters behave differently than in go-redis:
 //
 //   - read_timeout and dial_timeout default to values that are derived from [WithCommandTimeout]; see [timeouts].
-//   - max_active_conns limits all connections to a server except the one for pub/sub. If you set pipeline_pool_size,
-//     the connections for pipelines don't count toward that limit either.
+//   - max_active_conns limits all connections to a server except the one for pub/sub. If you set pipeline_pool_size
+//     to a positive number, the connections for pipelines don't count toward that limit either.
 //   - With TLS, min_idle_conns and pipeline_min_idle_conns are validated and then ignored.
 //   - read_only, route_by_latency and route_randomly matter only to [Dial].
 //

@@ -430,11 +430,11 @@ func checkContext(ctx context.Context, call string) error {
 // Keep the default, except in these two cases:
 //
 //   - Use 0 if many clients, each below the rate, can together saturate their Redis. INFO commandstats shows whether
-//     scripts take most of the server's CPU time at your peak load. A rate of 0 helps only in a short overload. If
-//     there are many clients and the overload lasts long, the throughput of Redis keeps falling, sometimes almost to
-//     zero. With 0, the clients also shed most calls needlessly if something else makes Redis slow. Don't use 0 if a
-//     round trip can take a fifth of the time that callers allow for a call: most calls may then be shed for a minute
-//     or more.
+//     scripts take most of the server's CPU time at your peak load. A rate of 0 gets the clients through a short
+//     overload. If there are many clients and the overload lasts long, fewer and fewer of their calls are served, and
+//     sometimes hardly any. With 0, the clients also shed most calls needlessly if something else makes Redis slow.
+//     Don't use 0 if a round trip can take a fifth of the time that callers allow for a call: most calls may then be
+//     shed for a minute or more.
 //   - Use a rate above your peak, or math.MaxInt, if one client exceeds 500 calls per second and other clients or
 //     applications make its Redis slow. The risk is that all calls may miss their deadlines if this client itself
 //     overloads Redis.

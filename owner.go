@@ -21,8 +21,9 @@ import (
 //
 // # In a goroutine
 //
-// The new owner inherits neither the owner nor the holds of ctx, but it is still canceled with ctx. A goroutine that must
-// wait for its caller's lock, instead of re-entering it, therefore needs both WithOwner and context.WithoutCancel:
+// The returned context inherits neither the owner nor the holds of ctx, but it is still canceled with ctx. A goroutine
+// that must wait for its caller's lock, instead of re-entering it, therefore needs both WithOwner and
+// context.WithoutCancel:
 //
 //	own := holdfast.WithOwner(context.WithoutCancel(ctx))
 //	go func() {
@@ -49,8 +50,8 @@ func WithOwnerID(ctx context.Context, id string) context.Context {
 //
 // Use it in code that acquires a hold but can't pass that hold's context to its nested calls. Call WithInnerOwner
 // first, and then use the returned context to acquire that hold and all later holds. The order matters: if you acquire
-// the hold before you call WithInnerOwner, the new owner can't re-enter the hold, and would wait for the lock.
-// Goroutines that share the returned context don't exclude each other.
+// the hold before you call WithInnerOwner, and ctx doesn't derive from that hold's context, the new owner can't
+// re-enter the hold, and would wait for the lock. Goroutines that share the returned context don't exclude each other.
 func WithInnerOwner(ctx context.Context) context.Context { return owner.WithInner(ctx, owner.New()) }
 
 // OwnerID returns the ID of the explicit owner of ctx. If ctx has no explicit owner but derives from a hold, it returns

@@ -54,9 +54,10 @@ func (c *Client) Ping(ctx context.Context) error {
 //
 //   - connection: whether Redis replies, and accepts the password and the database. The check also warns about a
 //     duration that seems to lack a unit, and about a stray character in the prefix.
-//   - tls: whether the handshake succeeds, the connection is encrypted, and the server's certificate is verified. To
-//     keep its connections open while Redis stalls, the client needs the operating system to report unacknowledged
-//     packets. If the operating system doesn't report them, the result of this check says so.
+//   - tls: whether the handshake succeeds, the connection is encrypted, and the server's certificate is verified. With
+//     TLS and the default timeouts of [Open], the client normally keeps its connections open during a short stall of
+//     Redis. That requires the operating system to report unacknowledged packets. If such a client runs on a system
+//     that doesn't report them, the result says so, but that alone is not a warning.
 //   - version: Redis 6.2 or later.
 //   - topology: whether the kind of go-redis client suits the server, whether every slot has a primary, and whether the
 //     sentinels in the URL of [Open] agree on the primary.
