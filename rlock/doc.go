@@ -25,8 +25,8 @@
 // owner can nest 10,000 holds of one lock.
 //
 // If the outer hold has a renewed lease, a re-entry is acquired and released without waiting for Redis, so it works
-// during an outage. Releasing such a re-entry can't detect that Redis has lost the lock. Only releasing the outer hold
-// can detect the loss, and even that release can miss it; see [Hold.Unlock].
+// during an outage. Releasing such a re-entry therefore can't detect that Redis has lost the lock. The renewals of the
+// outer hold detect the loss. Releasing the outer hold usually detects it too; see [Hold.Unlock] for the exception.
 //
 // A re-entry does wait for Redis if it has the option [Lease], [AtLeast] or [MayStay], if it resumes a detached hold,
 // or if it needs a fencing token and none of the existing holds has one. It also waits while a Detach is in flight, and

@@ -17,9 +17,10 @@ import (
 // If one of the existing holds has a token, a re-entry gets that same token. A FencedLock and another kind of lock with
 // the same name exclude each other, but the holds of the other kind have no token.
 //
-// The last token is in a key that never expires, unless the client has holdfast.WithTokenTTL. If Redis loses that key,
-// the tokens start again at 1. Use holdfast.WithClockTokens to keep them growing, or call [FencedLock.RaiseToken] after
-// the loss. Once the token 2^52 - 1 has been issued, Lock and TryLock return ErrInvalid.
+// The last token is in a key that never expires, unless the client has holdfast.WithTokenTTL. By default, the tokens
+// start again at 1 if Redis loses that key. To keep them growing, use holdfast.WithClockTokens, which WithTokenTTL
+// implies. Otherwise call [FencedLock.RaiseToken] after the loss, before the lock is used again. Once the token
+// 2^52 - 1 has been issued, Lock and TryLock return ErrInvalid.
 type FencedLock struct{ single }
 
 // NewFencedLock creates a FencedLock.

@@ -58,8 +58,9 @@ func (h *Hold) innerContext() context.Context { return h.state().InnerContext() 
 // name in the lock's hash in Redis; for a write lock, that field has the suffix ":write". For a
 // MultiLock or QuorumLock, Owner returns the holder ID of the first member.
 //
-// The holder ID doesn't identify one hold. A hold shares it with its re-entries, and all readers of a client share one
-// holder ID. Consecutive holds of a client can also have the same holder ID if they have no explicit owner.
+// The holder ID doesn't identify one hold. A hold shares it with its re-entries. The readers of one client also share a
+// holder ID while they hold the same lock together. Consecutive holds of a client can have the same holder ID too, if
+// they have no explicit owner.
 func (h *Hold) Owner() string { return h.state().Owner() }
 
 // Token returns the fencing token. It is 0 if the lock isn't fenced, and for a MultiLock or QuorumLock.

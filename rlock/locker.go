@@ -67,8 +67,8 @@ type Locker interface {
 	// Holders in other clients notice the loss within a third of their client's lease.
 	//
 	// ForceUnlock reads the holder ID, and then removes that ID. A contended lock can pass to the next holder between
-	// these two steps. If the next holder has the same holder ID, ForceUnlock removes that holder. If it has a new ID,
-	// ForceUnlock removes no holder.
+	// these two steps. If the next holder has the same holder ID (see [Hold.Owner]), ForceUnlock removes that holder.
+	// If the next holder has a new ID, ForceUnlock removes no holder.
 	//
 	// Errors:
 	//   - ErrInvalid if the key holds another kind of value. The key is left unchanged.

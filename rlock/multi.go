@@ -40,7 +40,7 @@ import (
 //   - The client gets no notifications, and several members are saturated.
 //   - Other code nests the same locks in another order. Suppose that a call holds some members while it waits for
 //     another member, and that one holder keeps that member throughout the wait. For up to 30 s afterwards, the
-//     client's calls don't wait for that member while they hold other members.
+//     client's calls wait only a few round trips for that member while they hold other members.
 //
 // If such a call must be served, nest the locks instead, in the same order everywhere.
 type MultiLock struct {

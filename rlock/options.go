@@ -54,9 +54,11 @@ func Lease(d time.Duration) Option { return hold.Lease(d) }
 //
 // Use AtLeast for a scheduled job. Without it, a process that starts late can find the lock already released, and run
 // the job again. Set d above the clock skew, plus any delay in starting the job, plus the command timeout (3 s by
-// default). Keep d below the interval between runs, or the next run is skipped. If d is below the command timeout, a
-// command to acquire the lock can be delayed, and reach Redis only after d has passed. That command can then keep the
-// lock busy for one lease.
+// default). Keep d below the interval between runs, or the next run is skipped.
+//
+// If d is below the command timeout, a call that doesn't wait may retry early when its first attempt gets no reply. If
+// that first attempt was only delayed, and reaches Redis after the reservation has ended, it can keep the lock busy for
+// up to one lease although nobody holds it.
 //
 // For a MultiLock or QuorumLock, d starts when the whole lock is acquired. A read-write lock stays reserved in the mode
 // in which the client last held it.

@@ -152,7 +152,8 @@ func (l *QuorumLock) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
 //     reserved (see AtLeast). The error is a *NotAcquiredError, whose Remaining says when enough members
 //     may be free.
 //   - ErrUnavailable if the members that didn't reply could have completed a majority. The error wraps the errors of
-//     those members. Its text says "no majority" if some of the other members were granted and some were busy.
+//     those members. Its text says "no majority" if a majority replied, but some of the replies were grants and the
+//     others said that the member is busy.
 func (l *QuorumLock) TryLock(ctx context.Context, opts ...Option) (*Hold, error) {
 	return l.call(ctx, "quorum", opts, false, l.acquire)
 }

@@ -22,10 +22,11 @@
 // its calls, for example for 100 ms, the readers that get notifications can acquire the lock during the pause.
 //
 // A write phase usually consists of one write hold. The phase is longer if the writer's client has a backlog, which
-// means that other writers of that client have already waited longer than a time slice (see [time slices]). The client
-// then passes the lock among those writers for up to one slice. Those writers have the same Hold.Owner. Readers wait
-// until the slice and the last hold in it have ended, so a read with a short Wait fails more often. A downgrade (see
-// [RWLock.Write]) ends the phase. Clients with waiting writers take turns, as they do for a plain lock.
+// means that other writers of that client have no explicit owner and have already waited longer than a time slice (see
+// [time slices]). The client then passes the lock among those writers for up to one slice. Those writers have the same
+// Hold.Owner. Readers wait until the slice and the last hold in it have ended, so a read with a short Wait fails more
+// often. A downgrade (see [RWLock.Write]) ends the phase. Clients with waiting writers take turns, as they do for a
+// plain lock.
 //
 // Redisson doesn't follow these rules. Its readers acquire the lock while a holdfast writer waits, and holdfast waiters
 // notice the downgrade of a Redisson writer only by polling. The watchdog of a Redisson 3.x reader renews the holds of

@@ -50,7 +50,7 @@ func (e *Expirable) AcquireN(ctx context.Context, n int, opts ...Option) ([]*Per
 //
 // It returns the errors of [Expirable.Acquire], and:
 //   - ErrNotAcquired: no permit was free. The *NotAcquiredError has the time until the next permit expires. If the
-//     number of permits was never set, its field Unset is true instead.
+//     number of permits was never set, or was deleted or has expired, its field Unset is true instead.
 //   - ErrUnavailable: Redis did not reply within Wait or, without Wait, within the command timeout
 //
 // Redisson: tryAcquire.

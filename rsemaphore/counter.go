@@ -106,8 +106,8 @@ func (s counter) Exists(ctx context.Context) (bool, error) { return s.obj.KeyExi
 // Expire makes the semaphore expire after d, and reports whether it exists. d must be positive and is rounded up to
 // whole milliseconds. The acquired permits of an Expirable expire with it, and their holders find out at the next
 // renewal. A permit with a fixed lease isn't renewed, so its holder finds out only at Release, and another caller may
-// acquire a permit while that holder is still working. To keep unused semaphores from staying in Redis, use WithLimit
-// instead of Expire.
+// acquire a permit while that holder is still working. To keep unused semaphores from staying in Redis, use
+// [Expirable.WithLimit] instead of Expire.
 //
 // It returns the errors of TrySetPermits.
 func (s counter) Expire(ctx context.Context, d time.Duration) (bool, error) {

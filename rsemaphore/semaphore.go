@@ -94,7 +94,7 @@ func (s *Semaphore) Acquire(ctx context.Context, n int64) error {
 //
 // It returns the errors of [Semaphore.Acquire], and:
 //   - ErrNotAcquired: too few permits were free. The *NotAcquiredError says how many permits were wanted and how many
-//     were free. If the number of permits was never set, its field Unset is true instead.
+//     were free. Its field Unset is true if the number of permits was never set, or was deleted or has expired.
 //   - ErrUnavailable: Redis did not reply within Wait or, without Wait, within the command timeout
 //   - ErrInvalid: opts contains an option other than Wait. Only [Expirable] supports Lease and
 //     holdfast.AtMost.
