@@ -9,8 +9,8 @@
 --          {0, now}               that holder no longer holds the lock; nothing was written
 --          {3, now}               the deadline has passed; nothing was written
 -- Writes   KEYS[1]      Publishes  '0' if the lock was released
--- Repeat   safe: the next holder has a different ID. Redisson does reuse holder IDs; the deadline limits
---          how long a duplicate could affect such a holder
+-- Repeat   safe if the next holder has a different ID. Some handoffs keep the ID, and Redisson reuses its IDs;
+--          the deadline limits how long a duplicate could remove such a holder
 local lock, holder, channel = KEYS[1], ARGV[1], ARGV[2]
 
 local now = clock()
