@@ -12,7 +12,7 @@ import (
 
 // Only one of the processes that run this code schedules at a time.
 func ExampleElection() {
-	client, _ := holdfast.Open(relection.Server().URL(), holdfast.WithLabel("pod-1"), holdfast.WithCommandTimeout(time.Minute))
+	client, _ := holdfast.Open(server.URL(), holdfast.WithLabel("pod-1"), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx, cancel := context.WithCancel(context.Background()) // cancel it when the process stops
 	defer cancel()
@@ -35,7 +35,7 @@ func ExampleElection() {
 }
 
 func ExampleTerm() {
-	client, _ := holdfast.Open(relection.Server().URL(), holdfast.WithCommandTimeout(time.Minute))
+	client, _ := holdfast.Open(server.URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	enough := errors.New("enough")
 	err := client.Election("relection-example-term").Run(context.Background(), func(ctx context.Context, t relection.Term) error {
@@ -49,7 +49,7 @@ func ExampleTerm() {
 }
 
 func ExampleLeader() {
-	client, _ := holdfast.Open(relection.Server().URL(), holdfast.WithCommandTimeout(time.Minute))
+	client, _ := holdfast.Open(server.URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()
 	for leader, err := range client.Election("relection-example-leader").Watch(ctx) { // until ctx is canceled

@@ -1,4 +1,4 @@
-package relection
+package relection_test
 
 import (
 	"testing"
@@ -13,6 +13,3 @@ var server *redistest.Server
 func TestMain(m *testing.M) {
 	redistest.Main(m, func(s *redistest.Server) { server = s })
 }
-
-// Server returns the server of the examples.
-func Server() *redistest.Server { return server }

@@ -223,9 +223,16 @@ func hash(script string) string {
 	return hex.EncodeToString(sum[:])
 }
 
+// hashes maps each script that was loaded to its hash. Thousands of servers load all scripts of the library.
+var hashes sync.Map
+
 // Load is SCRIPT LOAD. It returns the script's hash.
 func (s *Server) Load(script string) (sha string) {
-	sha = hash(script)
+	known, ok := hashes.Load(script)
+	if !ok {
+		known, _ = hashes.LoadOrStore(script, hash(script))
+	}
+	sha = known.(string)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.scripts[sha] = script
