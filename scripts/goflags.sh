@@ -5,18 +5,24 @@
 #
 #   - Only the race detector needs cgo. Without it, nothing needs a C compiler.
 #   - Every package that refers to redis.Client compiles 1,500 method wrappers, because go-redis has a field of type
-#     weak.Pointer[Client]. If go-redis is compiled without inlining (-l), that takes half the time. holdfast itself, the
-#     standard library and the simulation's Lua interpreter keep inlining.
+#     weak.Pointer[Client]. If go-redis is compiled without inlining (-l), that takes half the time. The standard
+#     library and the simulation's Lua interpreter keep inlining.
+#   - With -race in GOFLAGS, holdfast keeps inlining too, because the long simulations of make verify share these flags.
+#     Otherwise compiling takes most of the time, and one thread for each package (-c=1) costs the least CPU time.
 #   - Nothing here uses a debugger or the version control stamp, and scripts/lint.sh runs all of vet.
 
 # has_race_detector reports whether GOFLAGS turns the race detector on. The last flag decides, as for the go command.
 has_race_detector() { [[ $(go env GOFLAGS | tr ' ' '\n' | grep -E '^--?race(=|$)' | tail -n 1) =~ race(=true|=1)?$ ]]; }
 
+if has_race_detector; then
+  CGO_ENABLED=1 gcflags="-dwarf=false" inlined=(std github.com/yuin/... github.com/holdfast-go/...)
+else
+  CGO_ENABLED=0 gcflags="-dwarf=false -c=1" inlined=(std github.com/yuin/...)
+fi
 if [[ $(go env GOFLAGS) != *-dwarf=false* ]]; then
-  GOFLAGS="$(go env GOFLAGS) -buildvcs=false -vet=off -ldflags=-w '-gcflags=all=-l -dwarf=false'"
-  for inlined in std github.com/holdfast-go/... github.com/yuin/...; do
-    GOFLAGS+=" -gcflags=$inlined=-dwarf=false"
+  GOFLAGS="$(go env GOFLAGS) -buildvcs=false -vet=off -ldflags=-w '-gcflags=all=-l $gcflags'"
+  for pattern in "${inlined[@]}"; do
+    GOFLAGS+=" '-gcflags=$pattern=$gcflags'"
   done
 fi
-if has_race_detector; then CGO_ENABLED=1; else CGO_ENABLED=0; fi
 export GOFLAGS CGO_ENABLED GOGC=400 GOMEMLIMIT=4GiB GORACE=atexit_sleep_ms=0

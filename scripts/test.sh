@@ -10,7 +10,7 @@
 #
 #   PKGS                    packages to test (all but ./integration/... and ./test/bench/...;
 #                           of the simulation, its primitives and fixed histories)
-#   P                       test binaries at a time (three for two processors:
+#   P                       test binaries at a time (five for two processors, or three with -race:
 #                           most tests wait more than they compute)
 #   TIMEOUT                 limit for one package (20m)
 #   HOLDFAST_REDIS_SERVER   server to use instead of redis-server or
@@ -162,7 +162,8 @@ fi
 HOLDFAST_REDIS_SERVER=$(server)
 export HOLDFAST_REDIS_SERVER
 cpus=$(getconf _NPROCESSORS_ONLN)
-P=${P:-$(((cpus * 3 + 1) / 2))}
+if has_race_detector; then per_two_cpus=3; else per_two_cpus=5; fi
+P=${P:-$(((cpus * per_two_cpus + 1) / 2))}
 
 echo "$(go version), $cpus processors, -p $P"
 "$HOLDFAST_REDIS_SERVER" --version
