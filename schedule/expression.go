@@ -20,6 +20,7 @@ var (
 var (
 	occurrence     = regexp.MustCompile(`^#[1-5Ll]$`)
 	spacedOperator = regexp.MustCompile(` ?([-/,]) ?`)
+	negativeNumber = regexp.MustCompile(`^-\d`)
 	pathOrZone     = regexp.MustCompile(`/[A-Za-z]`) // a step is a number
 )
 
@@ -85,6 +86,9 @@ func parseUpToComment(expression string) (timetable, error) {
 
 // blameSpaces returns errSpaces if an invalid expression is valid without the spaces around its operators, and otherwise err.
 func blameSpaces(words []string, err error) error {
+	if slices.ContainsFunc(words, negativeNumber.MatchString) {
+		return err // it may be meant as a field, and joining it would give another schedule
+	}
 	joined := strings.Fields(spacedOperator.ReplaceAllString(strings.Join(words, " "), "$1"))
 	f, joinedErr := newFields("", joined)
 	if joinedErr == nil {

@@ -51,6 +51,8 @@ func TestRunRejectsBadInputWithoutRedis(t *testing.T) {
 		"0 0 3 1 , 15 * MON - FRI":       "remove the spaces",
 		"0 3 * * * root backup --full":   "5 to 7 fields",
 		"0 0 0 -1 * *":                   "is not",
+		"0 0 * -1 * *":                   "is not",
+		"0 0 1 -1 * *":                   "is not",
 		"0 0 -1 * *":                     "is not",
 		"0 3 * * Monday":                 `"Monday" is not`,
 		"0 3 xW * *":                     `"X" is not`,
