@@ -12,8 +12,8 @@
 --          {3, now}               the deadline has passed; nothing was written
 --          {5, now}               the key is a hash, but not a read-write lock; nothing was written
 -- Writes   KEYS[1], KEYS[3], the keys of their read holds      Publishes  as release.lua
--- Repeat   safe: later holders have other IDs. Redisson reuses its IDs, so the deadline limits
---          how late a duplicate can run
+-- Repeat   safe if later holders have other IDs. Some handoffs keep the ID, and Redisson reuses its IDs;
+--          the deadline limits how long a duplicate could remove such a holder
 local lock, readers, channel = KEYS[1], KEYS[3], ARGV[2]
 
 local now, holders = clock(), load_holders()

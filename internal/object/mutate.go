@@ -71,8 +71,8 @@ func (o *Object) mutate(ctx context.Context, op string, operation numbered.Opera
 
 var errForeignKey = errors.New("the key holds another kind of value, as when a lock and a semaphore share a name")
 
-// warnIfRefused logs the reply to an operation that gives something back, if Redis has refused that operation. Shutdown
-// logs a closed go-redis client.
+// warnIfRefused logs the reply to an operation that gives something back, if Redis has refused that operation. It also
+// records a closed go-redis client, which Shutdown then logs.
 func (o *Object) warnIfRefused(onCancel numbered.OnCancel, reply numbered.Reply) {
 	switch {
 	case onCancel != numbered.Deliver:
