@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -57,11 +56,6 @@ func (f *fakeScripts) grantable(a Args) int64 { return min(a.Deadline-f.now, a.L
 func (f *fakeScripts) holderSeq(holderID string) (seq uint64, sameClient bool) {
 	client, _, _ := strings.Cut(holderID, ":")
 	return seqOf(f.holder), strings.HasPrefix(f.holder, client+":")
-}
-
-func seqOf(holderID string) uint64 {
-	seq, _ := strconv.ParseUint(holderID[strings.LastIndex(holderID, ":")+1:], 10, 64)
-	return seq
 }
 
 // run returns the reply of name.lua, as go-redis decodes it.
@@ -203,7 +197,7 @@ var scriptCases = func() []scriptCase {
 		passed, soon                  = -time.Second, 20 * time.Second
 	)
 	detach := Args{ToHolderID: testHandle}
-	handoff := Args{ToHolderID: later, Lease: 3 * time.Minute, FirstSeq: anyEarlierID}
+	handoff := Args{ToHolderID: later, Lease: 3 * time.Minute, FirstSeq: 4}
 	resume := Args{HolderID: testHandle, ToHolderID: same, FirstSeq: 4}
 	force := Args{Holders: []string{foreign}}
 	return []scriptCase{
@@ -250,8 +244,9 @@ var scriptCases = func() []scriptCase {
 		{script: "transfer", name: "after its deadline", current: same, args: detach, deadline: passed, reply: "[3 now]", key: "c:go:5 1 120s"},
 		{script: "transfer", name: "handoff", current: same, args: handoff, reply: "[1 now 180s]", key: "c:go:6 1 180s"},
 		{script: "transfer", name: "duplicate handoff", current: later, args: handoff, reply: "[1 now 120s]", key: "c:go:6 1 120s"},
-		{script: "transfer", name: "handoff after the next", current: later, args: Args{HolderID: earlier, ToHolderID: same, FirstSeq: anyEarlierID}, reply: "[4 now]", key: "c:go:6 1 120s"},
+		{script: "transfer", name: "handoff after the next", current: later, args: Args{HolderID: earlier, ToHolderID: same, FirstSeq: 4}, reply: "[4 now]", key: "c:go:6 1 120s"},
 		{script: "transfer", name: "handoff after a lost handoff", current: earlier, args: handoff, reply: "[1 now 180s]", key: "c:go:6 1 180s"},
+		{script: "transfer", name: "handoff finds an earlier turn", current: earlier, args: Args{ToHolderID: later, FirstSeq: 5}, reply: "[0 now]", key: "c:go:4 1 120s"},
 		{script: "transfer", name: "handoff finds another client", current: foreign, args: handoff, reply: "[0 now]", key: "d:go:1 1 120s"},
 		{script: "transfer", name: "handoff finds a handle", current: testHandle, args: handoff, reply: "[0 now]", key: "h:detached:0 1 120s"},
 		{script: "transfer", name: "handoff finds a reservation", current: "done." + earlier, args: handoff, reply: "[0 now]", key: "done.c:go:4 1 120s"},

@@ -21,10 +21,6 @@ const (
 	// handoffRound is the time that the waiting clients share for cmdHandoff. With a whole slice for each, a round of a long
 	// queue would exceed the second for which a multi lock waits while it holds other members.
 	handoffRound = 300 * time.Millisecond
-	// anyEarlierID is the Args.FirstSeq of a handoff by transfer. A failover that loses a handoff restores an earlier holder ID
-	// of this client, which has kept all others out. So the transfer accepts such an ID, as a release does. An update or a
-	// renewal doesn't, and reports a loss.
-	anyEarlierID = 1
 )
 
 // commandMayPassLocked reports whether cmdHandoff may pass the claim to w.
@@ -69,7 +65,9 @@ func (e *entry) handOffByCommandLocked(now time.Time) *command {
 	if e.handoffMethodLocked(now, req) == handoffByTransfer {
 		c.build = req.kind.Transfer
 		c.args.ToHolderID = e.table.newHolderID(req.scope.Owner)
-		c.args.FirstSeq = anyEarlierID
+		// A failover that loses a handoff restores an earlier holder ID of this claim. The lock wasn't released since then, so
+		// the transfer accepts that ID; an update or a renewal reports a loss. The ID of an earlier claim may have a longer TTL.
+		c.args.FirstSeq = seqOf(e.claim.firstHolderID)
 		e.claim.renameSent(c.args.ToHolderID, req.passing())
 	} else {
 		c.build = req.kind.Update

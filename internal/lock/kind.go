@@ -159,7 +159,7 @@ type Args struct {
 	ToHolderID string
 	// FirstSeq is the smallest sequence number of this client's holder IDs that a transfer accepts in place of HolderID. If it is
 	// 0, only HolderID matches. For a handle, it is that of the first attempt to resume: a smaller number belongs to another hold.
-	// For a handoff, it is anyEarlierID.
+	// For a handoff, it is that of the acquire that began the claim.
 	FirstSeq uint64
 
 	// Holders are the holder IDs that ForceRelease removes.

@@ -103,6 +103,12 @@ func (t *table) newHolderID(o *owner.Owner) string {
 	return t.svc.ClientID + ":" + id + ":" + strconv.FormatUint(t.seq.Add(1), 10)
 }
 
+// seqOf returns the sequence number of a holder ID, or 0 if it has none.
+func seqOf(holderID string) uint64 {
+	seq, _ := strconv.ParseUint(holderID[strings.LastIndex(holderID, ":")+1:], 10, 64)
+	return seq
+}
+
 // boundedMap is a map that is emptied when it is full. It is safe for concurrent use.
 type boundedMap[K comparable, V any] struct {
 	mu     sync.Mutex

@@ -67,3 +67,21 @@ func TestHandoffAfterAFailoverLeavesTheHoldOfAnotherClient(t *testing.T) {
 		holdInTurn(s, waiters, 0)
 	})
 }
+
+// Other clients could enter between two turns, and the earlier turn's lease must not pass to a later caller.
+func TestHandoffAfterAFailoverRejectsTheHolderIDOfAnEarlierTurn(t *testing.T) {
+	play(t, func(s scene) {
+		replica := s.Servers[0].AddReplica(time.Microsecond)
+		c := s.Connect()
+		earlier := take(s, s.Ctx, plainSide(c), holdfast.Lease(time.Hour))
+		time.Sleep(3 * bubble.RoundTrip)
+		replica.CutOff()
+		s.unlock(earlier)
+		first, waiters := backlogKind{lock: plainSide, lease: lease}.backlog(s, s.Ctx, c, 1)
+		replica.Promote()
+
+		require.ErrorIs(s, first.Unlock(s.Ctx), holdfast.ErrLost)
+		<-waiters[0].granted().Context().Done()
+		s.unlock(take(s, s.Ctx, plainSide(s.Connect()), holdfast.Wait(lease)))
+	})
+}
