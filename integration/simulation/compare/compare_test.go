@@ -71,7 +71,13 @@ func TestNoLoadIsWorse(t *testing.T) {
 	table := make([][]row, len(loads))
 	t.Cleanup(func() { // after the subtests
 		rows := slices.Concat(table...)
-		assert.NotEmpty(t, rows, "no load was compared")
+		if len(rows) == 0 {
+			t.Error("no load was compared; the pattern must match one of these names:")
+			for _, l := range loads {
+				t.Log(l)
+			}
+			return
+		}
 		assert.NoError(t, printTable(os.Stdout, rows))
 	})
 	for i, l := range loads {

@@ -7,6 +7,9 @@
 //
 // Without that script, both versions are this tree. That shows whether the comparison raises false alarms.
 //
+// A load's name has its kind, its number of clients, who has channels, and its calls. 170x2ms means 170 calls a second for each name,
+// with holds of 2 ms. 4workers-10ms means four callers in each client that never pause, with holds of 10 ms.
+//
 // # Method
 //
 // The calls of a load form groups, which are judged separately: reads and writes, a crowd and one more client, and clients with
