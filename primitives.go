@@ -48,7 +48,7 @@ func (c *Client) FencedLock(name string, opts ...rlock.LockOption) *rlock.Fenced
 //
 // Use a spin lock only if SUBSCRIBE closes the connection, or if SUBSCRIBE is unsupported although PUBLISH works. Some
 // proxies behave that way. In all other cases use [Client.Lock], because the waiters of a spin lock can starve.
-// Client.Lock serves its waiters better even if the ACL denies the pub/sub channels.
+// Client.Lock serves its waiters in turn even if the ACL denies the pub/sub channels.
 func (c *Client) SpinLock(name string, b rlock.Backoff, opts ...rlock.LockOption) *rlock.SpinLock {
 	return rlock.NewSpinLock(c.services, name, b, opts...)
 }

@@ -7,8 +7,8 @@
 -- ARGV[3]  deadline   server time in ms at which this request expires
 -- ARGV[4]  lease      integer > 0, milliseconds: the minimum TTL afterwards
 -- ARGV[5]  first_seq  earlier holder IDs of this client match too, from this sequence number on. For a handle it
---                     is that of the first attempt to resume, and for a handoff that of the client's acquire.
---                     0: only from and to match
+--                     is that of the first attempt to resume, and for a handoff that of the acquire that began
+--                     the client's turn. 0: only from and to match
 --
 -- Returns  {1, now, ttl}  transferred, and held for ttl ms
 --          {0, now}       no ID that matches holds the lock; nothing was written
