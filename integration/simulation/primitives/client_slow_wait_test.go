@@ -344,7 +344,8 @@ func runService(s scene, ctx context.Context, c *holdfast.Client) {
 	every(7*time.Second, func(ctx context.Context) error { return prices.Write().Do(ctx, work(2*time.Second)) })
 	for range 3 {
 		every(time.Second/2, func(ctx context.Context) error { return prices.Read().Do(ctx, work(time.Second/10)) })
-		every(time.Second, func(ctx context.Context) error { return exports.Do(ctx, work(2*time.Second)) })
+		// The last of three callers can wait for three turns of each of three clients. That must be less than a slow wait.
+		every(time.Second/2, func(ctx context.Context) error { return exports.Do(ctx, work(time.Second)) })
 	}
 	err := c.Election("leader").Run(ctx, func(ctx context.Context, _ relection.Term) error { return outlast(ctx) })
 	assert.ErrorIs(s, err, context.DeadlineExceeded)
