@@ -101,7 +101,7 @@ without_go_redis() {
 
 # test_mains_ok checks that no TestMain can be inlined; see "Tests" in CONTRIBUTING.md.
 test_mains_ok() {
-  git ls-files -z --cached --others --exclude-standard '*_test.go' | xargs -0 awk '
+  find . -name .git -prune -o -name .cache -prune -o -name '*_test.go' -print0 | xargs -0 awk '
     /^func TestMain\(/ && previous != "//go:noinline" { print FILENAME ":" FNR ": put //go:noinline above TestMain"; wrong = 1 }
     { previous = $0 }
     END { exit wrong }'

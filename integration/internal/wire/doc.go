@@ -2,6 +2,7 @@
 // is closed and no proxy is involved. When the link recovers, the kernel retransmits what was lost, so commands can
 // reach the server minutes late.
 //
+//	//go:noinline
 //	func TestMain(m *testing.M) {
 //		wire.Enter() // what follows runs in a network namespace of its own
 //		os.Exit(m.Run())

@@ -96,6 +96,7 @@ func startAt(tb testing.TB, dir string, args []string) *Server {
 // StartMain is Start for TestMain, so that the tests of one package can share a
 // server. The caller runs stop after the tests; os.Exit skips deferred calls.
 //
+//	//go:noinline
 //	func TestMain(m *testing.M) {
 //		srv, stop, err := redistest.StartMain()
 //		if err != nil {
