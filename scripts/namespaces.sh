@@ -9,7 +9,7 @@ if [ "$(uname)" != Linux ]; then
   echo "NOT RUN: TESTS WITH NETWORK NAMESPACES: THEY NEED LINUX"
   exit 1
 fi
-PKGS=. scripts/test.sh --setup -race
+PKGS=. scripts/test.sh --setup
 if ! command -v ip >/dev/null && command -v apt-get >/dev/null && [ "$(id -u)" = 0 ]; then
   apt-get update -qq
   DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends iproute2 >/dev/null

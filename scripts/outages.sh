@@ -16,6 +16,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 source scripts/namespaces.sh
 export HOLDFAST_OUTAGES=${OUTAGES:-1}
 if [ "$HOLDFAST_OUTAGES" = 1 ]; then
+  PKGS=. scripts/test.sh --setup -race >/dev/null
   export CGO_ENABLED=1
   flags+=(-race) # many concurrent outages are too slow with the race detector
 fi

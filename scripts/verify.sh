@@ -25,7 +25,7 @@ part_lint() { step "lint" scripts/lint.sh; }
 
 part_test() {
   step "test" scripts/test.sh -race
-  step "test without a C compiler" env -u GOFLAGS CC=no-compiler scripts/test.sh
+  step "test without a C compiler" env GOFLAGS=-race=false CC=no-compiler scripts/test.sh
 }
 
 long_test() { step "flakes" scripts/flakes.sh ${RUN:+-run "$RUN"}; }
