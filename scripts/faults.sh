@@ -12,7 +12,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 scripts/test.sh --setup >/dev/null
 source scripts/goflags.sh
-export GOWORK="$PWD/go.work" GOFLAGS="$GOFLAGS -race=false" # make verify turns it on
+export GOWORK="$PWD/go.work" GOFLAGS="$GOFLAGS -race=false" # overrides the -race of make verify
 
 faults=$PWD/integration/simulation/testdata/faults
 if [ $# = 0 ]; then

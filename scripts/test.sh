@@ -28,7 +28,7 @@ setup_only= race_flags= forwarded=()
 for flag; do
   case $flag in
     --setup) setup_only=1 ;;
-    -race | -race=* | --race | --race=*) race_flags+=" $flag" ;; # it goes into GOFLAGS, so that a run can opt out
+    -race | -race=* | --race | --race=*) race_flags+=" $flag" ;; # it goes into GOFLAGS, so that the tests in fake time can opt out
     *) forwarded+=("$flag") ;;
   esac
 done

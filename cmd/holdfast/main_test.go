@@ -20,7 +20,7 @@ import (
 )
 
 // asProgram is the environment variable that makes the test binary run as the program.
-// The program under test and its demo pods then have the race detector.
+// The program under test and its demo pods then have the race detector if the test has it.
 const asProgram = "HOLDFAST_TEST_AS_PROGRAM"
 
 // shortLease is the --watchdog of tests that wait for a renewal, which comes after 3 s. It leaves 6 s for a stall.
