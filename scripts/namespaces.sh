@@ -16,6 +16,7 @@ if ! command -v ip >/dev/null && command -v apt-get >/dev/null && [ "$(id -u)" =
 fi
 
 export GOWORK="$PWD/go.work"
+export CGO_ENABLED=${CGO_ENABLED:-0} # without -race, the set-up provides no C compiler
 flags=(-tags verify -v -count=1 -timeout 60m)
 if ! links unshare --net && ! links unshare --net --map-root-user && links sudo -n unshare --net; then
   flags+=(-exec "sudo -n -E")

@@ -15,9 +15,9 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 source scripts/namespaces.sh
 export HOLDFAST_OUTAGES=${OUTAGES:-1}
-if [ "$HOLDFAST_OUTAGES" = 1 ]; then
-  PKGS=. scripts/test.sh --setup -race >/dev/null
+if [ "$HOLDFAST_OUTAGES" = 1 ]; then # many concurrent outages are too slow with the race detector
+  PKGS=. scripts/test.sh --setup -race
   export CGO_ENABLED=1
-  flags+=(-race) # many concurrent outages are too slow with the race detector
+  flags+=(-race)
 fi
 go test "${flags[@]}" ./integration/outages "$@"

@@ -25,6 +25,7 @@ part_lint() { step "lint" scripts/lint.sh; }
 
 part_test() {
   step "test" scripts/test.sh -race
+  # An empty GOFLAGS would bring back the flags of go env -w.
   step "test without a C compiler" env GOFLAGS=-race=false CC=no-compiler scripts/test.sh
 }
 
