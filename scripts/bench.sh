@@ -19,9 +19,12 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
+# setup installs Redis and a C compiler, because the benchmarks are built with Go's defaults, which include cgo.
+setup() { scripts/test.sh --setup -race; }
+
 # benchmark runs the benchmarks of a package, with further flags of go test.
 benchmark() {
-  PKGS=$1 scripts/test.sh --setup
+  PKGS=$1 setup
   go test -run '^$' -bench "${RUN:-.}" -benchtime "${BENCHTIME:-1x}" -timeout 60m "${@:2}" "$1"
 }
 
@@ -29,7 +32,7 @@ benchmark() {
 compare() {
   local selection=(${RUN:+-run "$RUN"} ${WINDOW:+-time "$WINDOW"} ${PROFILE:+-profile "$PROFILE"} ${CLIENTS:+-clients "$CLIENTS"})
   [ ${#selection[@]} -gt 0 ] || selection=(-out docs)
-  scripts/test.sh --setup
+  setup
   go run ./test/bench/peers "$@" "${selection[@]}"
 }
 

@@ -13,7 +13,7 @@
 #   - Nothing here uses a debugger or the version control stamp, and scripts/lint.sh runs all of vet.
 
 # has_race_detector reports whether GOFLAGS turns the race detector on. The last flag decides, as for the go command.
-has_race_detector() { [[ $(go env GOFLAGS | tr " '\"" '\n' | grep -E '^--?race(=|$)' | tail -n 1) =~ race(=[1tT].*)?$ ]]; }
+has_race_detector() { [[ $(go env GOFLAGS | tr " \t'\"" '\n' | grep -E '^--?race(=|$)' | tail -n 1) =~ race(=[1tT].*)?$ ]]; }
 
 if has_race_detector; then
   CGO_ENABLED=1 gcflags="-dwarf=false" inlined=(std github.com/yuin/... github.com/holdfast-go/...)

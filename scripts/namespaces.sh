@@ -9,14 +9,13 @@ if [ "$(uname)" != Linux ]; then
   echo "NOT RUN: TESTS WITH NETWORK NAMESPACES: THEY NEED LINUX"
   exit 1
 fi
-PKGS=. scripts/test.sh --setup
+PKGS=. scripts/test.sh --setup -race
 if ! command -v ip >/dev/null && command -v apt-get >/dev/null && [ "$(id -u)" = 0 ]; then
   apt-get update -qq
   DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends iproute2 >/dev/null
 fi
 
-export GOWORK="$PWD/go.work"
-export CGO_ENABLED=${CGO_ENABLED:-0} # without -race, the set-up provides no C compiler
+export GOWORK="$PWD/go.work" CGO_ENABLED=1 # the race detector needs cgo
 flags=(-tags verify -v -count=1 -timeout 60m)
 if ! links unshare --net && ! links unshare --net --map-root-user && links sudo -n unshare --net; then
   flags+=(-exec "sudo -n -E")

@@ -15,9 +15,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 source scripts/namespaces.sh
 export HOLDFAST_OUTAGES=${OUTAGES:-1}
-if [ "$HOLDFAST_OUTAGES" = 1 ]; then # many concurrent outages are too slow with the race detector
-  PKGS=. scripts/test.sh --setup -race
-  export CGO_ENABLED=1
-  flags+=(-race)
+if [ "$HOLDFAST_OUTAGES" = 1 ]; then
+  flags+=(-race) # many concurrent outages are too slow with the race detector
 fi
 go test "${flags[@]}" ./integration/outages "$@"

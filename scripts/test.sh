@@ -4,8 +4,8 @@
 # With micromamba, it also installs that module's other servers and databases.
 #
 #   scripts/test.sh [go test flags]   e.g. scripts/test.sh -run TestFair -v
-#   scripts/test.sh -race [flags]     with the race detector, except for the primitives in fake time, which it would
-#                                     make seven times slower; -race in GOFLAGS does the same
+#   scripts/test.sh -race [flags]     with the race detector; -race in GOFLAGS does the same. Unless PKGS names them, the
+#                                     primitives in fake time run without it, because it makes them seven times slower
 #   scripts/test.sh --setup [flags]   only install what is missing
 #
 #   PKGS                    packages to test (all but ./integration/... and ./test/bench/...;
