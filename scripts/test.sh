@@ -109,8 +109,8 @@ HELP
   fi
   if lacks_compiler; then
     missing=1
-    cat >&2 <<'HELP'
-missing: a C compiler with the C library's headers (the race detector needs it).
+    cat >&2 <<HELP
+missing: a C compiler with the C library's headers (the race detector needs it). CC=$(go env CC) doesn't work.
   Debian, Ubuntu  sudo apt-get install gcc libc6-dev
   Fedora          sudo dnf install gcc glibc-devel
   macOS           xcode-select --install
