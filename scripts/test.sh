@@ -110,7 +110,7 @@ HELP
   if lacks_compiler; then
     missing=1
     cat >&2 <<HELP
-missing: a C compiler with the C library's headers (the race detector needs it). CC=$(go env CC) doesn't work.
+missing: a C compiler with the C library's headers (cgo and the race detector need it). CC=$(go env CC) doesn't work.
   Debian, Ubuntu  sudo apt-get install gcc libc6-dev
   Fedora          sudo dnf install gcc glibc-devel
   macOS           xcode-select --install
