@@ -49,6 +49,14 @@ func (s scene) hang(call func(context.Context) error) {
 	require.ErrorIs(s, call(ctx), context.Canceled)
 }
 
+// startReports uses l once, so that the reports of its client aren't due at the same instants as the renewals of the next
+// hold. A renewal that meets a report leaves the start of the leak check to the next renewal.
+func (s scene) startReports(l rlock.Locker) {
+	s.Helper()
+	require.NoError(s, l.Do(s.Ctx, nothing))
+	time.Sleep(settle)
+}
+
 // collectUntil runs the garbage collector until a record contains text.
 func (s scene) collectUntil(text string) {
 	s.Helper()
@@ -136,6 +144,7 @@ var lockMistakes = map[string]lockMistake{
 		unlockUnderLaterLock(s, holdfast.WithOwner(s.Ctx), c, lock())
 	}},
 	"a dropped hold": {`level=ERROR msg="holdfast: a hold was dropped without Unlock`, func(s scene, _ *holdfast.Client, lock, _ func() rlock.Locker) {
+		s.startReports(lock())
 		require.NoError(s, bubble.ErrOf(lock().Lock(context.Background())))
 		s.collectUntil("level=ERROR")
 	}},
@@ -526,6 +535,7 @@ func TestWhatMayStillBeReleasedIsNoError(t *testing.T) {
 	})
 	playWithDefaultLog(t, "a lock by the context of another", 1, func(s scene) {
 		c := s.Connect()
+		s.startReports(c.Lock("a"))
 		require.NoError(s, c.Lock("a").Do(s.Ctx, func(ctx context.Context) error {
 			require.NoError(s, bubble.ErrOf(c.Lock("b").Lock(ctx)))
 			s.collectUntil(warning)

@@ -315,6 +315,7 @@ func TestLeakedHoldIsLoggedAndRenewed(t *testing.T) {
 		log := &redistest.Diary{}
 		p := s.Process(bubble.RoundTrip, holdfast.WithLogger(slog.New(slog.NewTextHandler(log, nil))))
 		names := []string{"Lock", "Spin", "Fenced", "Fair", "Write"}
+		s.startReports(p[0].Lock("first"))
 		var site string
 		for _, n := range names {
 			site = leak(s, contractKinds[n].lock(p, n))
