@@ -3,7 +3,7 @@
 # For the race detector, put -race into GOFLAGS first. It then applies to everything, also to the programs that tests build,
 # and what needs speed opts out with -race=false.
 #
-#   - Only the race detector needs cgo and a C compiler.
+#   - Without the race detector, cgo is off, so no C compiler is needed.
 #   - Every package that refers to redis.Client compiles 1,500 method wrappers, because go-redis has a field of type
 #     weak.Pointer[Client]. If go-redis is compiled without inlining (-l), that takes half the time. The standard
 #     library and the simulation's Lua interpreter keep inlining.

@@ -49,8 +49,8 @@ func (s scene) hang(call func(context.Context) error) {
 	require.ErrorIs(s, call(ctx), context.Canceled)
 }
 
-// startReports uses l once, so that the reports of its client aren't due at the same instants as the renewals of the next
-// hold. A renewal that meets a report leaves the start of the leak check to the next renewal.
+// startReports starts the report timer of l's client and lets part of its interval pass, so that no report is due together
+// with a renewal of the next hold. A renewal that meets a report leaves the start of the leak check to the next one.
 func (s scene) startReports(l rlock.Locker) {
 	s.Helper()
 	require.NoError(s, l.Do(s.Ctx, nothing))
