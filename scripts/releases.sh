@@ -16,6 +16,7 @@ releases=(
   6dead38a5c874d33a5b89017dce02d76b2edd96f
   63fd9dd569cbfac5b3e66db0f486faaf6e6e3566
   fa9611110873393e960deeb6595036fc2b8f026c
+  0efede42552281637d7192ff8eb1e47ac6891e96
 )
 
 # unpack puts the files of a commit into a new directory.
