@@ -18,6 +18,7 @@ if tonumber(ARGV[3]) <= now then
   return { 3, now } -- deadline passed
 end
 if redis.call('HLEN', lock) ~= 1 or redis.call('HDEL', lock, holder) == 0 then
+  require_primary(lock)
   return { 0, now } -- not held
 end
 return { 1, now, publish(channel) } -- released

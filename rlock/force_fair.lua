@@ -17,6 +17,7 @@ if tonumber(ARGV[3]) <= now then
   return { 3, now } -- deadline passed
 end
 if redis.call('HLEN', lock) ~= 1 or redis.call('HEXISTS', lock, holder) == 0 then
+  require_primary(lock)
   return { 0, now } -- not held
 end
 local next = next_waiter()

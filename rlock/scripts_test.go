@@ -140,6 +140,17 @@ func TestExpiredRequestsReturnTheServerTime(t *testing.T) {
 	}
 }
 
+// A replica may not have the holder yet.
+func TestReplicaDoesNotSayThatAForcedHolderIsGone(t *testing.T) {
+	t.Parallel()
+	replica := redistest.Start(t).StartReplica(t).Client(t)
+	for name, kind := range map[string]*lock.Kind{"plain": plainKind, "fair": fairKind(m30), "fenced": fencedKind, "strings": stringsKind} {
+		state := force("a:x:1")
+		state.Key, state.Channel, state.Deadline = "n", "channel", time.Now().Add(m60).UnixMilli()
+		require.ErrorContains(t, runner.New(replica).Once(t.Context(), kind.ForceRelease(state)).Err, "READONLY", name)
+	}
+}
+
 // A hash with several fields belongs to another primitive, even if one field looks like a holder ID.
 func TestForeignHashesAreLeftAlone(t *testing.T) {
 	t.Parallel()
