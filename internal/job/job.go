@@ -82,6 +82,7 @@ func Run(ctx context.Context, l *lock.Lock, job Job, site hold.CallSite) (result
 	defer func() { p.logDroppedSuccess(result) }()
 	for hasWorked, failures := false, 0; ; {
 		delay, err := p.step(ctx)
+		hasWorked = hasWorked || lock.IsNewDenial(err) // the first step may have waited for a long run
 		switch {
 		case err == nil:
 			hasWorked, failures = true, 0

@@ -2,6 +2,7 @@ package primitives
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/schedule"
 )
 
@@ -207,5 +209,28 @@ func TestLateSuccessThatADeployDropsIsLogged(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		r.by.stop()
 		f.requireLogged(1, "was not recorded")
+	})
+}
+
+// The first step of the process lasts as long as the other's run.
+func TestJobThatBeganByWaitingOutlastsADenial(t *testing.T) {
+	playJobs(t, func(f *jobFleet) {
+		first := f.start(hourly, untilCanceled)
+		f.requireRun(time.Hour, time.Hour)
+		proxy, second := f.ConnectVia()
+		errTookOver := errors.New("took over")
+		ctx, cancel := context.WithCancelCause(f.Ctx)
+		defer cancel(nil)
+		returned := asyncErr(func() error {
+			return schedule.Run(ctx, second, jobName, hourly, func(context.Context, time.Time) error { cancel(errTookOver); return nil })
+		})
+		time.Sleep(time.Minute)
+
+		denial := proxy.Add(faultproxy.Rule{Do: faultproxy.Refusal("WRONGPASS invalid username-password pair or user is disabled.")})
+		time.Sleep(6 * time.Second)
+		denial.Remove()
+		require.Positive(f, denial.Hits())
+		first.stop()
+		require.ErrorIs(f, (<-returned).Err, errTookOver)
 	})
 }
