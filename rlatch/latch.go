@@ -102,9 +102,12 @@ func (l *Latch) TrySetCount(ctx context.Context, n int64) (bool, error) {
 //
 // Errors:
 //   - ErrUncertain: no reply arrived in time, or ctx was canceled first. The command is retried in the
-//     background until it has taken effect or the client is closed.
+//     background. If Redis denies a retry, or the client is closed first, the command is dropped, and the
+//     client [logs] "a release may not have reached Redis".
 //   - ErrInvalid: the name is invalid, or the key holds another kind of value
 //   - ErrDenied, ErrClosed
+//
+// [logs]: https://github.com/holdfast-go/holdfast/blob/main/docs/logs.md#other-errors
 func (l *Latch) CountDown(ctx context.Context) error {
 	op := numbered.Operation{Verb: "countdown", Args: []any{l.channel}, OnCancel: numbered.Deliver}
 	_, err := l.mutate(ctx, "count down latch", op, codeZeroPublishDenied)

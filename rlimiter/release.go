@@ -27,8 +27,11 @@ import (
 //     another kind of value
 //   - ErrDenied, ErrClosed
 //
-// After ErrUncertain or ErrUnavailable, the release continues in the background until it succeeds or the
-// client is closed. A release in the background removes at most 200 grants.
+// After ErrUncertain or ErrUnavailable, the release continues in the background, where it removes at most 200
+// grants. If Redis denies a retry, or the client is closed first, the release is dropped, and the client [logs]
+// "a release may not have reached Redis".
+//
+// [logs]: https://github.com/holdfast-go/holdfast/blob/main/docs/logs.md#other-errors
 func (l *Limiter) Release(ctx context.Context, n int64) error {
 	const opName = "release permits of limiter"
 	if err := l.validatePermits(opName, n); err != nil {

@@ -51,13 +51,16 @@ type correction struct {
 // extra charge may take the usage above the limit, which delays later calls.
 //
 // Settle blocks for one command. The command is sent even if ctx is already done. If no reply arrives in time, it is
-// retried in the background until it succeeds or the client is closed.
+// retried in the background. If Redis denies a retry, or the client is closed first, the command is dropped, and the
+// client [logs] "a release may not have reached Redis".
 //
 // Errors:
 //   - ErrInvalid: a cost is invalid, the key holds something else, or Acquire didn't return this grant
 //   - ErrUncertain: no reply arrived, and the command may have run or may still run. If Settle is repeated, it may
 //     charge twice, but never refunds twice.
 //   - ErrUnavailable, ErrDenied, ErrClosed, or the context's error
+//
+// [logs]: https://github.com/holdfast-go/holdfast/blob/main/docs/logs.md#other-errors
 func (g *Grant) Settle(ctx context.Context, costs ...Amount) error {
 	if g == nil || g.quota == nil {
 		return errs.Invalid("Settle needs a grant that Acquire has returned without an error")

@@ -169,11 +169,14 @@ func (c countAcquirer) Undo(a *wait.Attempt, from, to int) numbered.Operation {
 //
 // Errors:
 //   - ErrUncertain: no reply arrived in time, or ctx was canceled first. The release is retried in the
-//     background until it has taken effect, exactly once, or the client is closed.
+//     background, and takes effect at most once. If Redis denies a retry, or the client is closed first, the release
+//     is dropped, and the client [logs] "a release may not have reached Redis".
 //   - ErrInvalid: as for [Semaphore.Acquire], or the number of permits would overflow 53 bits
 //   - ErrDenied, ErrClosed
 //
 // Redisson: release(int).
+//
+// [logs]: https://github.com/holdfast-go/holdfast/blob/main/docs/logs.md#other-errors
 func (s *Semaphore) Release(ctx context.Context, n int64) error {
 	_, err := s.release(ctx, n, false)
 	return err
