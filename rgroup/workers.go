@@ -101,6 +101,7 @@ func (ws *workers) run(ctx context.Context, shard string) error {
 		lasted, err := ws.campaign(ctx, shard)
 		failure, hasFailed := errors.AsType[*workerError](err)
 		hasFailed = hasFailed && failure.from == ws
+		isClosing := errors.Is(err, errs.ErrClosed) && task.IsClosed(ws.group.obj.Svc.Waits.Closed)
 		delay := deniedDelay
 		switch {
 		case hasFailed && ws.onFailure == leaveGroup:
@@ -108,7 +109,7 @@ func (ws *workers) run(ctx context.Context, shard string) error {
 		case hasFailed:
 			delay = backoff.next(lasted)
 			log.Error("holdfast: a shard failed, retrying", "name", ws.group.Name(), "shard", shard, "delay", delay, "cause", failure.err)
-		case ctx.Err() != nil, errors.Is(err, errs.ErrClosed): // the member notices both by itself
+		case ctx.Err() != nil, isClosing: // the member notices both by itself
 			return nil
 		case script.MayPass(err, ws.hasWorked.Load()),
 			ws.onFailure == retryShard && errors.Is(err, errs.ErrInvalid): // the key of this shard holds other data

@@ -32,7 +32,8 @@ type batch struct {
 	key string
 	// asksRole means that a batch of queries ends with HELLO.
 	asksRole bool
-	// needsNode means that a cluster client must not choose the node, because the batch has ASKING or HELLO.
+	// needsNode means that a cluster client must not choose the node, because the batch has ASKING or HELLO, or is sent again
+	// after redis.ErrClosed.
 	needsNode bool
 	cmds      []redis.Cmder
 	own       [1]redis.Cmder // the usual array of cmds, which saves an allocation

@@ -58,10 +58,13 @@ func (t *Transport) probeSharding(ctx context.Context, key string) error {
 	if key == "" {
 		return t.cluster.Process(ctx, probe)
 	}
-	node, err := t.cluster.MasterForKey(ctx, key)
-	if err == nil {
-		err = node.Process(ctx, probe)
-	}
+	err := resendAfterClosed(func() error {
+		node, err := t.cluster.MasterForKey(ctx, key)
+		if err != nil {
+			return err
+		}
+		return node.Process(ctx, probe)
+	})
 	if err != nil && !IsReply(err) { // the node may have failed
 		t.cluster.ReloadState(ctx)
 	}

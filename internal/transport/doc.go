@@ -31,7 +31,7 @@
 //
 //	attempt.go   Once chooses the script's text, loads it after NOSCRIPT, and builds the Reply.
 //	             urgent.go does that for Batch, and read.go for a query.
-//	send.go      finds the server, makes the batch, follows a redirection, and skips closed idle connections.
+//	send.go      finds the server, makes the batch, follows a redirection, and skips closed connections.
 //	queue.go     holds the batch until it may leave. pause.go decides when, and route.go on which connection.
 //	write.go     hands the batch to go-redis, with its timeout and its WAIT or HELLO.
 //
@@ -70,6 +70,7 @@
 //	health.go                      what recent commands say about a server
 //	time_reply.go                  telling a slow server from one that hangs, for Diagnose
 //	classify.go, refusal.go        what an error says; redact.go removes secrets from it
+//	closed.go                      telling a closed connection from a closed client
 //	misconfigured.go, role.go      wrong addresses, and replicas in place of a primary
 //	cluster.go, redirect.go, slotmap.go, sentinel.go, sentinel_timeout.go, unwrap.go   topologies
 package transport

@@ -22,6 +22,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
 // route.go chooses a pool by sending a command alone or in a pipeline.
@@ -388,6 +390,54 @@ func TestGoRedisReportsClosedClientBeforeCanceledContext(t *testing.T) {
 	})
 }
 
+// closed.go sends such a command again.
+func TestGoRedisReportsConnectionClosedInItsHandshakeAsClosedClientBeforeAnyWrite(t *testing.T) {
+	for name, send := range map[string]sendFunc{"alone": sendAlone, "piped": sendPiped} {
+		runWithFakeRedis(t, "provider/"+name, func(t *testing.T, f *fakeRedis) {
+			var provider redistest.FailingProvider
+			provider.Fail(1)
+			rdb, cmd := f.client(redis.Options{StreamingCredentialsProvider: &provider, PipelinePoolSize: -1}), tracedEvalSha()
+			require.ErrorIs(t, send(t.Context(), rdb, cmd), redis.ErrClosed)
+			require.NotContains(t, cmd.calls, "write")
+			require.NoError(t, send(t.Context(), rdb, onceCmd("ping")))
+		})
+		runWithFakeRedis(t, "sentinel/"+name, func(t *testing.T, f *fakeRedis) {
+			rdb := closedAtEnd(t, redis.NewFailoverClient(&redis.FailoverOptions{
+				MasterName: "master", SentinelAddrs: []string{sentinelA}, Dialer: f.dial, PipelinePoolSize: -1,
+			}))
+			require.NoError(t, rdb.Subscribe(t.Context(), "channel").Close()) // it now knows the first primary
+			synctest.Wait()
+			f.afterRead = busyTime
+			cmd, sent := tracedEvalSha(), make(chan error)
+			go func() { sent <- send(t.Context(), rdb, cmd) }()
+			synctest.Wait()
+			f.afterRead = 0
+			f.script(askForMaster, "*2\r\n+127.0.0.1\r\n+2")
+			require.NoError(t, rdb.Ping(t.Context()).Err())
+			require.ErrorIs(t, <-sent, redis.ErrClosed)
+			require.NotContains(t, cmd.calls, "write")
+		})
+	}
+}
+
+// closed.go doesn't take that error for proof that a command hasn't run.
+func TestGoRedisClusterPipelineKeepsErrClosedOfEarlierAttemptAfterAWrite(t *testing.T) {
+	withFakeRedis(t, func(t *testing.T, f *fakeRedis) {
+		var provider redistest.FailingProvider
+		rdb := closedAtEnd(t, redis.NewClusterClient(&redis.ClusterOptions{
+			Addrs: []string{addrA}, Dialer: f.dial, StreamingCredentialsProvider: &provider, PipelinePoolSize: -1, ConnMaxLifetime: time.Nanosecond,
+		}))
+		require.NoError(t, sendAlone(t.Context(), rdb, onceCmd("get", keyOnA)))
+		time.Sleep(time.Second) // its connection expires
+		provider.Fail(1)
+		f.script("evalsha", noReply, hangUp)
+		first, second := tracedEvalSha(), tracedEvalSha()
+		require.ErrorIs(t, sendPiped(t.Context(), rdb, first, second), io.EOF)
+		require.Len(t, f.seen("evalsha"), 2)
+		require.ErrorIs(t, second.Err(), redis.ErrClosed)
+	})
+}
+
 // transport.go gets no ErrClosed from the lookup of that node if the slot map was never loaded.
 func TestGoRedisReportsCanceledContextBeforeClosedClusterWithoutSlotMap(t *testing.T) {
 	withFakeRedis(t, func(t *testing.T, f *fakeRedis) {
@@ -577,11 +627,13 @@ const (
 	manyDraws  = 64          // so many random choices between two nodes never all agree
 )
 
-// fakeRedis is any number of RESP3 servers behind net.Pipe. Set its first three fields while the clients are idle.
+// fakeRedis is any number of RESP3 servers behind net.Pipe. Set its first four fields while the clients are idle.
 type fakeRedis struct {
 	onDial  func(ctx context.Context, addr string) error
 	delay   time.Duration // of each round trip
 	readErr error         // the result of every read of a client
+	// afterRead is how long a new connection holds back what it has read.
+	afterRead time.Duration
 
 	t       *testing.T
 	mu      sync.Mutex
@@ -726,7 +778,7 @@ func (f *fakeRedis) dial(ctx context.Context, _, addr string) (net.Conn, error) 
 	}
 	client, server := net.Pipe()
 	go f.serve(server, addr)
-	return fakeConn{client, f.readErr}, nil
+	return fakeConn{client, f.readErr, f.afterRead}, nil
 }
 
 // serve replies to commands, whose arguments must be neither empty nor contain white space.
@@ -761,13 +813,15 @@ func (f *fakeRedis) serve(conn net.Conn, addr string) {
 
 type fakeConn struct {
 	net.Conn
-	readErr error
+	readErr   error
+	afterRead time.Duration
 }
 
 func (c fakeConn) Read(p []byte) (int, error) {
 	if c.readErr != nil {
 		return 0, c.readErr
 	}
+	defer time.Sleep(c.afterRead)
 	return c.Conn.Read(p)
 }
 

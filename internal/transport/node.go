@@ -109,7 +109,7 @@ func (n node) CheckRole(ctx context.Context) error {
 
 // Size implements script.Node.
 func (n node) Size(ctx context.Context) (size int64, err error) {
-	err = n.transport.ReadWith(ctx, func() (err error) {
+	err = n.read(ctx, func() (err error) {
 		size, err = Send(ctx, n.client, func(to redis.Cmdable) *redis.IntCmd { return to.DBSize(ctx) }).Result()
 		return err
 	})
@@ -121,7 +121,7 @@ func (n node) Size(ctx context.Context) (size int64, err error) {
 //
 // A cluster of Kvrocks doesn't count: it would seek in every slot, and take a wildcard in braces for a hash tag.
 func (n node) SeeksByPrefix(ctx context.Context) (isKvrocks bool, err error) {
-	err = n.transport.ReadWith(ctx, func() error {
+	err = n.read(ctx, func() error {
 		hello, err := SendArgs(ctx, n.client, "hello").Result()
 		if fields := ParseHello(hello); err != nil || fields["id"] != "" || fields["mode"] == "cluster" {
 			return err
@@ -138,7 +138,7 @@ func (n node) SeeksByPrefix(ctx context.Context) (isKvrocks bool, err error) {
 
 // Scan implements script.Node.
 func (n node) Scan(ctx context.Context, cursor uint64, pattern string, count int64) (page script.Page, err error) {
-	err = n.transport.ReadWith(ctx, func() (err error) {
+	err = n.read(ctx, func() (err error) {
 		page.Keys, page.Next, err = Send(ctx, n.client, func(to redis.Cmdable) *redis.ScanCmd { return to.Scan(ctx, cursor, pattern, count) }).Result()
 		return Named("scan", err)
 	})
@@ -148,7 +148,7 @@ func (n node) Scan(ctx context.Context, cursor uint64, pattern string, count int
 // Pipeline implements script.Node.
 func (n node) Pipeline(ctx context.Context, queries []script.Query) ([]script.Value, error) {
 	values := make([]script.Value, len(queries))
-	err := n.transport.ReadWith(ctx, func() error {
+	err := n.read(ctx, func() error {
 		cmds := make([]redis.Cmder, len(queries))
 		for i, q := range queries {
 			cmds[i] = commandFor(ctx, q)

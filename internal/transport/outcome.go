@@ -2,7 +2,10 @@ package transport
 
 import (
 	"errors"
+	"io"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 // outcome is the result of one command. If both val and err are set, the script ran, but a check after it failed.
@@ -41,6 +44,8 @@ func result(cmd *command, err error) outcome {
 	switch {
 	case IsNil(err), err == nil && cmd.Val() == nil:
 		return outcome{err: errEmptyReply}
+	case errors.Is(err, redis.ErrClosed) && cmd.possibleRuns() > 0: // the error of another attempt; see closed.go
+		return outcome{err: io.ErrUnexpectedEOF, hasUnseenRun: true}
 	case err != nil:
 		return outcome{err: Named(cmd.Name(), mapConnectTimeout(err)), hasUnseenRun: cmd.possibleRuns() > 0}
 	}

@@ -14,7 +14,7 @@ import (
 
 // Read implements script.Transport.
 func (t *Transport) Read(ctx context.Context, q script.Query) (value script.Value, err error) {
-	err = t.ReadWith(ctx, func() error {
+	err = t.skipBrokenConns(ctx, func() error {
 		cmd := commandFor(ctx, q)
 		err := t.avoidDeadConns(ctx, q.Key, func(ctx context.Context) error { return t.read(ctx, q.Key, cmd) })
 		value = valueOf(q, cmd)
@@ -27,10 +27,15 @@ func (t *Transport) Read(ctx context.Context, q script.Query) (value script.Valu
 	return value, err
 }
 
-// ReadWith calls read, which sends read-only commands through go-redis, and classifies its error. It calls read again if that
-// fails on idle connections that the other side has closed. With TLS go-redis doesn't notice that before it uses a
-// connection, and it tries only four.
+// ReadWith calls read, which sends read-only commands through go-redis, and classifies its error. It calls read again if
+// either side has closed its connection.
 func (t *Transport) ReadWith(ctx context.Context, read func() error) error {
+	return t.skipBrokenConns(ctx, func() error { return resendAfterClosed(read) })
+}
+
+// skipBrokenConns calls read and classifies its error. It calls read again if that fails on idle connections that the other
+// side has closed. With TLS go-redis doesn't notice that before it uses a connection, and it tries only four.
+func (t *Transport) skipBrokenConns(ctx context.Context, read func() error) error {
 	err := read()
 	// Count idle connections only after a failure: counting makes a cluster client load its topology without a timeout.
 	if script.IsBrokenConn(err) {
@@ -113,31 +118,31 @@ func (t *Transport) readsFromReplicas() bool { return t.cluster != nil && t.clus
 func (t *Transport) readOnce(ctx context.Context, key string, cmd redis.Cmder) role {
 	s, asksRole := t.serverOf(key), t.knownRole() != roleHidden || t.readsFromReplicas()
 	if s.node == nil && asksRole {
-		node, err := t.cluster.MasterForKey(ctx, key)
+		node, err := t.masterFor(ctx, key)
 		if err != nil {
 			cmd.SetErr(err)
 			return roleUnknown
 		}
 		s = t.serverAt(node)
 	}
-	got := t.sendRead(ctx, s, asksRole, cmd)
+	got := t.sendRead(ctx, s, key, asksRole, cmd)
 	if node, first := t.redirection(ctx, s, cmd.Err()); node != nil {
-		return t.sendRead(ctx, t.serverAt(node), asksRole, cmd, first...)
+		return t.sendRead(ctx, t.serverAt(node), key, asksRole, cmd, first...)
 	}
 	return got
 }
 
-// sendRead sends first and then cmd, which only reads, in a batch of queries. With asksRole it returns the server's role.
-func (t *Transport) sendRead(ctx context.Context, s *server, asksRole bool, cmd redis.Cmder, first ...redis.Cmder) role {
+// sendRead sends first and then cmd, which only reads key, in a batch of queries. With asksRole it returns the server's role.
+func (t *Transport) sendRead(ctx context.Context, s *server, key string, asksRole bool, cmd redis.Cmder, first ...redis.Cmder) role {
 	// Without a node it is sent alone, as in sendTo.
 	b := &batch{class: readOnly, isUrgent: s.node == nil, asksRole: asksRole, needsNode: asksRole || len(first) > 0}
 	b.cmds = append(append(b.own[:0], first...), cmd)
 	if _, isScript := cmd.(*command); isScript {
-		return t.sendBatch(ctx, s, b).role
+		return t.sendBatch(ctx, s, key, b).role
 	}
 	// Only scripts pass a gate. Other reads must leave the queue when they are canceled, or it would grow without limit.
 	b.canceled = ctx.Done()
-	sent := t.sendBatch(ctx, s, b)
+	sent := t.sendBatch(ctx, s, key, b)
 	if !sent.sentAt.IsZero() { // it has left, so a context error isn't the caller's
 		cmd.SetErr(mapConnectTimeout(cmd.Err()))
 	}

@@ -88,7 +88,7 @@ func (t *Transport) refuseReplica(ctx context.Context) error {
 		ctx, cancel := t.sendContext(context.WithoutCancel(ctx))
 		defer cancel()
 		hello := newCommand(ctx, "hello")
-		t.sendRead(ctx, t.defaultServer, false, hello)
+		t.sendRead(ctx, t.defaultServer, "", false, hello)
 		t.recordRole(roleOf(&hello.Cmd))
 		if t.knownRole() == roleReplica {
 			return nil, errReplica

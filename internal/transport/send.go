@@ -44,7 +44,7 @@ func (t *Transport) locate(ctx context.Context, c *script.Call) (*server, error)
 	if s := t.serverOf(c.Keys[0]); s.node != nil || t.classOf(c) == plain {
 		return s, nil
 	}
-	node, err := t.cluster.MasterForKey(ctx, c.Keys[0])
+	node, err := t.masterFor(ctx, c.Keys[0])
 	if err != nil {
 		return nil, err
 	}
@@ -73,25 +73,44 @@ func (t *Transport) sendTo(ctx context.Context, s *server, c *script.Call, cmd *
 	if b.class == replicated && !b.needsNode {
 		b.key = c.Keys[0]
 	}
-	return t.sendBatch(ctx, s, b).outcomeOf(cmd)
+	return t.sendBatch(ctx, s, c.Keys[0], b).outcomeOf(cmd)
 }
 
-// sendBatch blocks until the commands of b have their results, and returns the batch in which they were sent.
-//
-// Without TLS, go-redis skips the idle connections that the server has closed. A checked TLS connection of package dial
-// fails its batch instead, before it is written. The commands then queue again at once, so that such a connection costs
-// no attempt, and a handshake still obeys the limits. But go-redis first retries a batch of plain reads by itself.
-func (t *Transport) sendBatch(ctx context.Context, s *server, b *batch) *batch {
+// sendBatch blocks until the commands of b have their results, and returns the batch in which they were sent. s is the server
+// of key, or the one to which a command for key was redirected.
+func (t *Transport) sendBatch(ctx context.Context, s *server, key string, b *batch) *batch {
 	unsent := *b
 	sent := t.sendBatchOnce(ctx, s, b)
-	for left := s.conns.total; left > 0 && allFailedWith(unsent.cmds, ErrClosedIdle) && ctx.Err() == nil; left-- {
-		t.failed(ErrClosedIdle)
+	if unsent.cmds[0].Err() == nil {
+		return sent
+	}
+	return t.resend(ctx, s, key, &unsent, sent)
+}
+
+// resend queues the commands of a failed batch again at once, if only their connection has kept them from being written. Such a
+// connection then costs no attempt, and a handshake still obeys the limits. resend returns the last batch in which they were sent.
+//
+// Without TLS, go-redis skips the idle connections that the server has closed. A checked TLS connection of package dial fails its
+// batch instead. But go-redis first retries a batch of plain reads by itself. For redis.ErrClosed, see closed.go.
+func (t *Transport) resend(ctx context.Context, s *server, key string, unsent, sent *batch) *batch {
+	for idleLeft, closedLeft := s.conns.total, maxResendsAfterClosed; ; {
+		switch {
+		case idleLeft > 0 && allFailedWith(unsent.cmds, ErrClosedIdle) && ctx.Err() == nil:
+			idleLeft--
+			t.failed(ErrClosedIdle)
+		case closedLeft > 0 && mayResendAfterClosed(unsent.cmds): // even if ctx has ended, which is then the error
+			closedLeft--
+			if s = t.rerouteAfterClosed(s, key, unsent); s == nil {
+				return sent
+			}
+		default:
+			return sent
+		}
 		for _, cmd := range unsent.cmds {
 			cmd.SetErr(nil)
 		}
-		sent = t.sendBatchOnce(ctx, s, new(unsent)) // followers may still read the last batch
+		sent = t.sendBatchOnce(ctx, s, new(*unsent)) // followers may still read the last batch
 	}
-	return sent
 }
 
 func allFailedWith(cmds []redis.Cmder, target error) bool {

@@ -2,7 +2,6 @@ package transport
 
 import (
 	"context"
-	"log/slog"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -55,12 +54,7 @@ func withClosedConns(t *testing.T, cfg Config) *Transport {
 	}
 	require.EqualValues(t, size, rdb.PoolStats().IdleConns)
 	isClosed.Store(true)
-	cfg.Log, cfg.Tasks, cfg.Timeouts.Overdue = slog.New(slog.DiscardHandler), task.NewGroup(), redistest.Hang
-	t.Cleanup(func() {
-		cfg.Tasks.Stop()
-		cfg.Tasks.Wait()
-	})
-	return New(rdb, cfg)
+	return transportOn(t, rdb, cfg)
 }
 
 var increment = script.NewCall(script.New("increment", "return redis.call('INCRBY', KEYS[1], ARGV[1])"), []string{"n"}, "1")
@@ -115,6 +109,6 @@ func TestCanceledReadIsNotQueuedAgain(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	get := redis.NewStringCmd(ctx, "get", "n")
-	tr.sendRead(ctx, tr.serverOf("n"), false, get)
+	tr.sendRead(ctx, tr.serverOf("n"), "n", false, get)
 	require.ErrorIs(t, get.Err(), ErrClosedIdle)
 }

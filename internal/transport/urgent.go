@@ -52,7 +52,7 @@ func (t *Transport) sendUrgently(ctx context.Context, s *server, calls []batched
 	for _, c := range calls {
 		b.cmds = append(b.cmds, t.commandOf(ctx, c.call, c.text, load))
 	}
-	b = t.sendBatch(ctx, s, b)
+	b = t.sendBatch(ctx, s, calls[0].call.Keys[0], b)
 	var redirected []batched
 	for i, c := range calls {
 		switch got := b.outcomeOf(b.cmds[i].(*command)); {
