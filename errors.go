@@ -116,6 +116,9 @@ var ErrUpgrade = errs.ErrUpgrade
 
 // ErrClosed means that the client, or its go-redis client, was closed. Stop in this order: finish the work, call
 // [Client.Shutdown], and then close your go-redis client.
+//
+// go-redis also reports a closed client if a failover or a streaming provider of credentials interrupts the handshake of
+// a connection. The client then sends its command again, so a call returns ErrClosed only if that happens four times in a row.
 var ErrClosed = errs.ErrClosed
 
 // ErrNoLeader means that an election currently has no leader. That is normal between two terms. If it lasts longer than

@@ -102,8 +102,8 @@ func (l *Latch) TrySetCount(ctx context.Context, n int64) (bool, error) {
 //
 // Errors:
 //   - ErrUncertain: no reply arrived in time, or ctx was canceled first. The command is retried in the
-//     background. If Redis denies a retry, or the client is closed first, the command is dropped, and the
-//     client [logs] "a release may not have reached Redis".
+//     background. It is dropped if Redis denies a retry, if it gets no reply within ten minutes, or if the client is
+//     closed first. The client then [logs] "a release may not have reached Redis".
 //   - ErrInvalid: the name is invalid, or the key holds another kind of value
 //   - ErrDenied, ErrClosed
 //

@@ -148,6 +148,11 @@ func (f *fleet) repeat(what string, call func(context.Context) error) {
 
 func (f *fleet) start(c *holdfast.Client, i int) {
 	of := fmt.Sprint(" of client ", i)
+	f.mu.Lock()
+	for _, what := range []string{"the watch", "the locks", "the permits"} {
+		f.rounds[what+of] = 0
+	}
+	f.mu.Unlock()
 	f.run("the election"+of, func() error {
 		return c.Election("leader").Run(f.ctx, func(ctx context.Context, _ relection.Term) error { return f.round(ctx, "a leader") })
 	})
@@ -177,7 +182,7 @@ func (f *fleet) start(c *holdfast.Client, i int) {
 	})
 }
 
-// requireProgress waits until everything that has run so far runs again, and a leader, the job and every shard in any case.
+// requireProgress waits until a leader, the job, every shard, and each client's watch and calls have run again.
 func (f *fleet) requireProgress() {
 	f.t.Helper()
 	f.mu.Lock()

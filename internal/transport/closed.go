@@ -24,8 +24,8 @@ import (
 // The error precedes the write of a command, unless the command had several attempts, in a cluster client's pipeline or behind a
 // hook that retries. A script that may have run is never sent again here. It counts as a lost reply; see result.
 
-// maxResendsAfterClosed allows for a dial that began before a failover. go-redis then switches to the old primary once more,
-// and back again.
+// maxResendsAfterClosed is how often one failover can make go-redis switch, and each switch can close a handshake: to the new
+// primary, to the old primary because of a dial that began before the failover, and back again.
 const maxResendsAfterClosed = 3
 
 // resendAfterClosed calls send again while it returns redis.ErrClosed, up to the limit. send must be safe to repeat.
@@ -49,6 +49,8 @@ func mayResendAfterClosed(cmds []redis.Cmder) bool {
 // rerouteAfterClosed returns the server to which b is sent again. On a cluster it looks up the node of key, and makes b bypass
 // the cluster client, whose own retries would delay the report of a closed client. It returns nil if no node has the key any
 // more, and then leaves the commands with that error.
+//
+// A batch that was redirected goes back to the node that the slot map names. A second redirection then costs the call an attempt.
 func (t *Transport) rerouteAfterClosed(s *server, key string, b *batch) *server {
 	if t.cluster == nil || s.node == nil {
 		return s

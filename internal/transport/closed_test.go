@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"io"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -29,7 +30,7 @@ func transportOn(t *testing.T, rdb redis.UniversalClient, cfg Config) *Transport
 
 var publishing = script.NewCall(script.New("publishing", "redis.call('PUBLISH', KEYS[1], ARGV[1]) return 1"), []string{"n"}, "1")
 
-// senders has each way in which the transport reaches go-redis.
+// senders has a call for each kind of command whose error can end a caller's loop.
 var senders = map[string]func(context.Context, *Transport) error{
 	"script": func(ctx context.Context, tr *Transport) error { return tr.Once(ctx, increment).Err },
 	"script that needs the sharding probe": func(ctx context.Context, tr *Transport) error {
@@ -84,6 +85,29 @@ func TestConnectionClosedInItsHandshakeIsNoClosedClient(t *testing.T) {
 			require.True(t, provider.HasFailed(), "%s, %s", topology, name)
 		}
 	}
+
+	for name, send := range map[string]func(*Transport) error{
+		"the first slot map, for WAIT": func(tr *Transport) error {
+			_, err := tr.masterFor(t.Context(), "n")
+			return err
+		},
+		"the sharding probe without a key": func(tr *Transport) error { return tr.probeSharding(t.Context(), "") },
+	} {
+		tr := transportOn(t, newClusterClient(), Config{})
+		provider.Fail(maxResendsAfterClosed)
+		require.NotErrorIs(t, send(tr), redis.ErrClosed, name)
+		require.True(t, provider.HasFailed(), name)
+	}
+}
+
+func TestErrClosedOfWaitAfterAReplyIsALostReply(t *testing.T) {
+	t.Parallel()
+	tr := transportOn(t, redistest.Start(t).Client(t), Config{})
+	cmd := tr.commandOf(t.Context(), &increment, increment.Script.Text(false), true)
+	cmd.SetVal(int64(1))
+	b := &batch{wait: redis.NewIntCmd(t.Context(), "wait")}
+	b.wait.SetErr(redis.ErrClosed)
+	require.ErrorIs(t, b.outcomeOf(cmd).err, io.ErrUnexpectedEOF)
 }
 
 func TestScriptRunsOnceAfterItsConnectionsWereClosed(t *testing.T) {

@@ -56,7 +56,7 @@ func (t *Transport) shardedAt(ctx context.Context, key string) (bool, error) {
 func (t *Transport) probeSharding(ctx context.Context, key string) error {
 	probe := redis.NewCmd(ctx, "pubsub", "shardnumsub", key)
 	if key == "" {
-		return t.cluster.Process(ctx, probe)
+		return resendAfterClosed(func() error { return t.cluster.Process(ctx, probe) })
 	}
 	err := resendAfterClosed(func() error {
 		node, err := t.cluster.MasterForKey(ctx, key)

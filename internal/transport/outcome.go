@@ -32,6 +32,9 @@ func (b *batch) outcomeOf(cmd *command) outcome {
 	got.leftAt = b.sentAt
 	if got.err == nil && b.wait != nil {
 		got.acks, got.err = b.wait.Val(), Named("wait", mapConnectTimeout(b.wait.Err()))
+		if errors.Is(got.err, redis.ErrClosed) { // the error of another attempt, because the script has a reply
+			got.err = io.ErrUnexpectedEOF
+		}
 	}
 	return got
 }

@@ -232,9 +232,11 @@ func TestShardRunsAfterErrClosedOrElseItsMemberLeaves(t *testing.T) {
 				served <- group.Serve(ctx, []string{hook.keyPart}, func(context.Context, rgroup.Shard) error { cancel(errWorked); return nil })
 			}()
 			require.ErrorIs(t, redistest.Receive(t, served, "the shard runs, or Serve returns"), want)
-			members, err := group.Members(t.Context())
-			require.NoError(t, err)
-			require.Empty(t, members)
+			if errors.Is(want, holdfast.ErrClosed) { // after a cancellation, Serve doesn't wait for a slow reply
+				members, err := group.Members(t.Context())
+				require.NoError(t, err)
+				require.Empty(t, members)
+			}
 		})
 	}
 }
