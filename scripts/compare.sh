@@ -51,6 +51,6 @@ if [ $# = 2 ]; then
 fi
 write_workspace "${sides[@]}"
 echo "{\"Replace\":{\"$root/$package/versions_test.go\":\"$tmp/versions_test.go\"}}" >overlay.json
-echo "building both versions; the table follows when all loads have been played"
+echo "building both versions; each load is printed when it has been played"
 go test -race=false -overlay overlay.json -c -o compare.test "$module/$package"
 ./compare.test -test.timeout 1h -test.run "^TestNoLoadIsWorse\$/(${RUN:-})" "${flags[@]}"

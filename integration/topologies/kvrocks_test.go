@@ -36,6 +36,7 @@ func TestKvrocks(t *testing.T) {
 	p := kvrocks(t, "no") // the default
 	t.Run("Smoke", func(t *testing.T) { t.Parallel(); p.Smoke(t) })
 	t.Run("PermitsCountOnce", func(t *testing.T) { t.Parallel(); p.PermitsCountOnce(t) })
+	t.Run("QueueNotesNoRefusal", func(t *testing.T) { t.Parallel(); p.QueueNotesNoRefusal(t) })
 	t.Run("Ping", func(t *testing.T) { require.NoError(t, p.Connect(t).Ping(t.Context())) }) // it claims to be Redis 4.0.0
 	t.Run("Listing", func(t *testing.T) { t.Parallel(); testListingSeeks(t, kvrocks(t, "no")) })
 	t.Run("FormerPrimary", func(t *testing.T) { // its HELLO calls a replica "slave"

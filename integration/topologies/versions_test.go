@@ -55,6 +55,7 @@ func TestVersions(t *testing.T) {
 				t.Run("Contract", func(t *testing.T) { t.Parallel(); p.Contract(t, scenario.Locks()[0]) })
 				t.Run("Smoke", func(t *testing.T) { t.Parallel(); p.Smoke(t) })
 				t.Run("PermitsCountOnce", func(t *testing.T) { t.Parallel(); p.PermitsCountOnce(t) })
+				t.Run("QueueNotesNoRefusal", func(t *testing.T) { t.Parallel(); p.QueueNotesNoRefusal(t) })
 				if kind == topology.Cluster {
 					t.Run("SlotMoves", func(t *testing.T) {
 						t.Parallel()

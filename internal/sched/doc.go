@@ -55,6 +55,7 @@
 //     it holds back know when.
 //   - Anything else, such as a deleted queue or a lost message: every client makes an attempt at its poll interval.
 //   - A client is refused SUBSCRIBE or PUBLISH. The queue still works, and the client finds its offers by polling (poller.go).
+//     After a refused PUBLISH, the other clients of that name poll too, for a short time (rivals.go).
 //     The clients of a quota race without PUBLISH, as do clients whose ACL allows only the name's shared channel.
 //   - The queue is denied, or its slot is migrating. Clients listen on the shared channel and race.
 //
@@ -86,6 +87,7 @@
 //	misses.go     how long a waiter polls after a missed turn
 //	poller.go     the extra polls of a waiter, and their budget
 //	refusals.go   the channels and commands that Redis has refused
+//	rivals.go     the names on which another client can't publish
 //	listener.go   a subscription that wakes a waiter
 //	request.go    the arguments of queue.lua
 //	status.go     its reply

@@ -405,6 +405,31 @@ func TestQueueWorksWithoutPublish(t *testing.T) {
 	}
 }
 
+func TestStatusReportsARefusedPublishForASecond(t *testing.T) {
+	t.Parallel()
+	q := newQueueTest(t)
+	q.do("ACL", "SETUSER", "silent", "on", ">password", "~*", "resetchannels", "+@all")
+	silent := redistest.For(t).Client(t, func(o *redis.Options) { o.Username, o.Password = "silent", "password" })
+	before := q.run(step{by: "a", want: 1})
+	require.False(t, before.status.HasSilentRival)
+	require.False(t, q.admin.HExists(t.Context(), q.ticketsKey, "!").Val())
+
+	q.rdb = silent
+	require.True(t, q.run(step{by: "b", want: 1, expires: ms}).status.IsUnpublished)
+	q.rdb = q.admin
+	for _, c := range []struct {
+		at   time.Duration
+		want bool
+	}{{ms, true}, {999 * ms, true}, {time.Second, false}, {-time.Minute, false}} { // at last, the clock is set back
+		require.Equal(t, c.want, q.run(step{at: c.at, by: "a", want: 1}).status.HasSilentRival, c.at)
+	}
+
+	q.rdb = silent
+	q.run(step{at: 2 * time.Second, by: "b", want: 1})
+	q.run(step{at: 2 * time.Second, by: "a", mode: Leave})
+	require.Equal(t, [2]int64{-2, -2}, q.run(step{at: 2 * time.Second, by: "b", mode: Leave}).ttls, "the field keeps no key alive")
+}
+
 func TestQueueDoesNotExemptAnAcquireFromMaxmemory(t *testing.T) {
 	t.Parallel()
 	q := newQueueTest(t)

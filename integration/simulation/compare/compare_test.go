@@ -3,15 +3,13 @@ package compare
 import (
 	"flag"
 	"fmt"
-	"io"
-	"os"
 	"reflect"
 	"runtime"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
-	"text/tabwriter"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
@@ -37,8 +35,8 @@ func TestMain(m *testing.M) {
 // compare plays l with both versions, and returns a row for each group.
 func compare(t *testing.T, l load) []row {
 	var rows []row
-	for _, of := range l.roles() {
-		rows = append(rows, row{load: l, role: of, price: prices.find(*beforeFlag, l, of)})
+	for _, of := range l.groups() {
+		rows = append(rows, row{load: l, group: of, price: prices.find(*beforeFlag, l, of)})
 	}
 	leastRuns := *runsFlag
 	if l.channels.isMixed() { // these vary most, so one lucky run could hide a loss
@@ -50,8 +48,8 @@ func compare(t *testing.T, l load) []row {
 		after := play(t, l, versionAfter, seed)
 		for i := range rows {
 			r := &rows[i]
-			r.before = append(r.before, before[r.role])
-			r.after = append(r.after, after[r.role])
+			r.before = append(r.before, before[r.group])
+			r.after = append(r.after, after[r.group])
 		}
 	}
 	return rows
@@ -68,46 +66,52 @@ func requireLinked(t *testing.T, v version, module, commit string) {
 func TestNoLoadIsWorse(t *testing.T) {
 	requireLinked(t, versionBefore, "before", *beforeFlag)
 	requireLinked(t, versionAfter, "after", *afterFlag)
-	table := make([][]row, len(loads))
+	var compared atomic.Int32
 	t.Cleanup(func() { // after the subtests
-		rows := slices.Concat(table...)
-		if len(rows) == 0 {
+		if compared.Load() == 0 {
 			t.Error("no load was compared; the pattern must match one of these names:")
 			for _, l := range loads {
 				t.Log(l)
 			}
-			return
 		}
-		assert.NoError(t, printTable(os.Stdout, rows))
 	})
-	for i, l := range loads {
+	fmt.Printf("Each cell is %.9s -> %.9s.\n", *beforeFlag, *afterFlag)
+	fmt.Println(tableLine("load", "group", "runs", "% served", "grants/s", "median wait, ms", "scripts/s", ""))
+	for _, l := range loads {
 		t.Run(l.String(), func(t *testing.T) {
 			t.Parallel()
-			table[i] = compare(t, l)
-			for _, r := range table[i] {
+			compared.Add(1)
+			var lines []string
+			for _, r := range compare(t, l) {
+				lines = append(lines, r.line())
 				if result, reason := r.judge(); result == worse {
-					t.Errorf("%s: %s", r.role, reason)
+					t.Errorf("%s: %s", r.group, reason)
 				}
 			}
+			fmt.Println(strings.Join(lines, "\n")) // at once, because a long run may be stopped
 		})
 	}
 }
 
-func printTable(out io.Writer, rows []row) error {
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	text := fmt.Sprintf("Each cell is %.9s -> %.9s.\nload\tgroup\truns\t%% served\tgrants/s\tmedian wait, ms\tscripts/s\t\n", *beforeFlag, *afterFlag)
-	for _, r := range rows {
-		before, after := medians(r.before), medians(r.after)
-		text += fmt.Sprintf("%v\t%s\t%d\t%3.0f -> %3.0f\t%4.0f -> %4.0f\t%4d -> %4d\t%4.0f -> %4.0f\t", r.load, r.role, len(r.before),
-			before.served, after.served, before.grants, after.grants,
-			before.wait.Milliseconds(), after.wait.Milliseconds(), before.scripts, after.scripts)
-		if result, reason := r.judge(); result != notWorse {
-			text += fmt.Sprintf("%s: %s", result, reason)
-		}
-		text += "\n"
+// line returns the line of r in the printed table.
+func (r row) line() string {
+	before, after := medians(r.before), medians(r.after)
+	var remark string
+	if result, reason := r.judge(); result != notWorse {
+		remark = fmt.Sprintf("%s: %s", result, reason)
 	}
-	if _, err := io.WriteString(w, text); err != nil {
-		return err
+	return tableLine(r.load.String(), string(r.group), fmt.Sprint(len(r.before)),
+		fmt.Sprintf("%3.0f -> %3.0f", before.served, after.served),
+		fmt.Sprintf("%4.0f -> %4.0f", before.grants, after.grants),
+		fmt.Sprintf("%4d -> %4d", before.wait.Milliseconds(), after.wait.Milliseconds()),
+		fmt.Sprintf("%4.0f -> %4.0f", before.scripts, after.scripts), remark)
+}
+
+// tableLine gives the columns fixed widths, so that a line needn't wait for the others.
+func tableLine(name, of, runs, served, grants, wait, scripts, remark string) string {
+	nameWidth := 0
+	for _, l := range loads {
+		nameWidth = max(nameWidth, len(l.String()))
 	}
-	return w.Flush()
+	return strings.TrimSpace(fmt.Sprintf("%-*s  %-20s  %-4s  %-10s  %-12s  %-15s  %-12s  %s", nameWidth, name, of, runs, served, grants, wait, scripts, remark))
 }

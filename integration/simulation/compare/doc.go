@@ -12,7 +12,7 @@
 //
 // # Method
 //
-// The calls of a load form groups, which are judged separately: reads and writes, a crowd and one more client, and clients with
+// The calls of a load form groups, which are judged separately: reads and writes, a crowd and a guest, which is one more client, and clients with
 // and without channels. Clients are 2 ms away from the server. The seed of a run determines the arrivals and the holds, so both
 // versions get the same calls. A run warms up for a second. It then measures for ten seconds or 5,000 calls, whichever comes
 // first, but at least until each group has 200 calls. A group is worse if one of these is true:
@@ -27,6 +27,8 @@
 //
 // A load passes as soon as its medians aren't worse. Where only some clients have channels, single runs can differ by over
 // 20 points. Those loads get at least three runs, but luck can still hide a loss of 10 points. RUNS=15 makes that unlikely.
+//
+// Shares and medians don't show a caller that starves while others overtake it. Package liveness checks that.
 //
 // # Accepted prices
 //
@@ -43,5 +45,6 @@
 //	prices_test.go    the accepted prices
 //	compare_test.go   the runs of both versions, and the printed table
 //	versions_test.go  the two versions; the script replaces its imports
+//	served_test.go    the least that this tree must serve of some loads, whatever the last release did
 //	call, driver      how a load calls one version
 package compare

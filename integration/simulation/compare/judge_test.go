@@ -59,7 +59,7 @@ const (
 // A row is one group of a load, with the runs of both versions. Runs with the same index had the same seed.
 type row struct {
 	load          load
-	role          role
+	group         group
 	price         *price // nil unless one is listed
 	before, after []figures
 }

@@ -38,6 +38,12 @@ const (
 	none channels = "no-channels"
 	some channels = "some-channels" // every second client lacks them
 
+	allButOne channels = "one-lacks-channels"
+
+	// Every second client only reads, and the others only write.
+	onlyReaders channels = "readers-have-channels"
+	onlyWriters channels = "writers-have-channels"
+
 	onlyGuest   channels = "guest-has-channels"
 	allButGuest channels = "guest-lacks-channels"
 )
@@ -50,8 +56,12 @@ func (c channels) has(i int) bool {
 	switch c {
 	case none:
 		return false
-	case some:
+	case some, onlyReaders:
 		return i%2 == 0
+	case onlyWriters:
+		return i%2 == 1
+	case allButOne:
+		return i != 1
 	case onlyGuest:
 		return i == guestIndex
 	case allButGuest:
@@ -133,29 +143,29 @@ func (l load) keys() []string {
 	return keys
 }
 
-// A role names a group of calls that is judged separately.
-type role string
+// A group is the calls of a load that are judged together.
+type group string
 
 const (
-	everyone role = "calls"
-	readers  role = "reads"
-	writers  role = "writes"
-	crowd    role = "crowd"
-	visitor  role = "guest"
+	everyone   group = "calls"
+	readers    group = "reads"
+	writers    group = "writes"
+	crowd      group = "crowd"
+	guestCalls group = "guest"
 )
 
-// A group is calls that ask in the same way.
-type group struct {
-	role    role
+// A stream is calls that ask in the same way.
+type stream struct {
+	group   group
 	kind    call.Kind
 	wait    time.Duration
 	rate    float64 // per second, over all names
 	workers int     // in each client, for each name
 }
 
-func (l load) groups() []group {
-	main := group{
-		role:    everyone,
+func (l load) streams() []stream {
+	main := stream{
+		group:   everyone,
 		kind:    l.kind,
 		wait:    usualWait,
 		rate:    float64(l.traffic.rate * len(l.keys())),
@@ -163,35 +173,50 @@ func (l load) groups() []group {
 	}
 	switch {
 	case l.reads > 0:
-		reads := group{role: readers, kind: call.Read, wait: usualWait, rate: main.rate * float64(l.reads) / 100}
-		main.role = writers
+		reads := stream{group: readers, kind: call.Read, wait: usualWait, rate: main.rate * float64(l.reads) / 100}
+		main.group = writers
 		main.rate -= reads.rate
-		return []group{reads, main}
+		return []stream{reads, main}
 	case l.guest.name != "":
-		main.role = crowd
-		return []group{main, {role: visitor, kind: cmp.Or(l.guest.kind, l.kind), wait: l.guest.wait, rate: float64(l.guest.rate)}}
+		main.group = crowd
+		return []stream{main, {group: guestCalls, kind: cmp.Or(l.guest.kind, l.kind), wait: l.guest.wait, rate: float64(l.guest.rate)}}
 	}
-	return []group{main}
+	return []stream{main}
 }
 
-// roleOf returns the role of a call of g from the client with index i. If only some clients have channels, one side can gain
-// what the other loses, so each side has its own role.
-func (l load) roleOf(g group, i int) role {
+// drawClient returns the index of the client that makes the next call of st.
+func (l load) drawClient(st stream, r *rand.Rand) int {
+	i := r.IntN(l.clients)
 	switch {
-	case l.channels != some:
-		return g.role
-	case l.channels.has(i):
-		return g.role + " with channels"
+	case st.group == guestCalls:
+		return guestIndex
+	case l.channels != onlyReaders && l.channels != onlyWriters:
+		return i
+	case st.group == readers:
+		return i - i%2
 	default:
-		return g.role + " without"
+		return i - i%2 + 1
 	}
 }
 
-// roles returns all roles of l.
-func (l load) roles() []role {
-	var roles []role
-	for _, g := range l.groups() {
-		roles = append(roles, l.roleOf(g, 0), l.roleOf(g, 1))
+// groupOf returns the group of a call of st from the client with index i. If only some clients have channels, one side can gain
+// what the other loses, so each side has its own group.
+func (l load) groupOf(st stream, i int) group {
+	switch {
+	case l.channels != some && l.channels != allButOne:
+		return st.group
+	case l.channels.has(i):
+		return st.group + " with channels"
+	default:
+		return st.group + " without"
 	}
-	return slices.Compact(roles)
+}
+
+// groups returns all groups of l.
+func (l load) groups() []group {
+	var groups []group
+	for _, st := range l.streams() {
+		groups = append(groups, l.groupOf(st, 0), l.groupOf(st, 1))
+	}
+	return slices.Compact(groups)
 }

@@ -1,6 +1,10 @@
 package compare
 
-import "github.com/holdfast-go/holdfast/integration/simulation/compare/call"
+import (
+	"slices"
+
+	"github.com/holdfast-go/holdfast/integration/simulation/compare/call"
+)
 
 var (
 	shortHolds  = traffic{rate: 170, hold: 2 * ms} // the name is held for a third of the time
@@ -16,16 +20,26 @@ var (
 	multiLock = guest{name: "multi", kind: call.Multi, wait: usualWait, rate: 10}
 )
 
-// loads is a selection: every combination would take hours.
-var loads = []load{
-	// Without channels, these leave their name free for much of the time, and yet depend on how often waiters poll.
+// mostlyFree has loads without channels that leave their name free for much of the time, and yet depend on how often waiters poll.
+var mostlyFree = []load{
 	{kind: call.Owner, clients: 3, channels: none, traffic: shortHolds},
 	{kind: call.Write, clients: 30, channels: none, traffic: shortHolds},
 	{kind: call.Plain, clients: 50, channels: none, traffic: traffic{rate: 150, hold: 2 * ms}, poll: 50 * ms},
 	{kind: call.Owner, clients: 3, channels: none, traffic: longHolds},
 	{kind: call.Fair, clients: 30, channels: none, traffic: traffic{rate: 100, hold: 2 * ms}},
 	{kind: call.Write, clients: 60, channels: none, traffic: manyReads, reads: 90},
+}
 
+// besideSilentRivals has loads in which clients with channels must notice the releases of clients that can't announce them.
+var besideSilentRivals = []load{
+	{kind: call.Write, clients: 3, channels: some, traffic: shortHolds, reads: 50},
+	{kind: call.Lease, clients: 10, channels: allButOne, traffic: shortHolds},
+	{kind: call.Write, clients: 4, channels: onlyReaders, traffic: shortHolds, reads: 50},
+	{kind: call.Write, clients: 4, channels: onlyWriters, traffic: shortHolds, reads: 50},
+}
+
+// loads is a selection: every combination would take hours.
+var loads = slices.Concat(mostlyFree, besideSilentRivals, []load{
 	// One name, with channels.
 	{kind: call.Plain, clients: 3, channels: all, traffic: shortHolds},
 	{kind: call.Plain, clients: 30, channels: all, traffic: longHolds},
@@ -77,7 +91,6 @@ var loads = []load{
 	{kind: call.Write, clients: 3, channels: none, traffic: shortHolds, reads: 50},
 	{kind: call.Write, clients: 30, channels: none, traffic: longHolds, reads: 50},
 	{kind: call.Write, clients: 60, channels: none, traffic: manyReads, reads: 80},
-	{kind: call.Write, clients: 3, channels: some, traffic: shortHolds, reads: 50},
 	{kind: call.Write, clients: 3, channels: some, traffic: shortHolds, reads: 80},
 
 	// What a saturated name grants with and without channels; docs/benchmarks.md quotes these.
@@ -98,4 +111,4 @@ var loads = []load{
 	{kind: call.Expirable, clients: 30, channels: none, traffic: neverPause, permits: 10, guest: shortWait},
 	{kind: call.Plain, clients: 3, channels: allButGuest, traffic: neverPause, guest: shortWait},
 	{kind: call.Plain, clients: 3, channels: onlyGuest, traffic: neverPause, guest: shortWait},
-}
+})

@@ -33,19 +33,19 @@ type run struct {
 }
 
 // play returns the figures of each group of l. It fails if a call has another error than a busy name.
-func play(t *testing.T, l load, v version, seed uint64) map[role]figures {
+func play(t *testing.T, l load, v version, seed uint64) map[group]figures {
 	r := &run{load: l, fleet: make(map[int]call.Client)}
 	bubble.Play(t, func(s *bubble.Scene) {
 		r.scene = s
 		r.setUp(v)
-		r.window = newWindow(time.Now().Add(warmUp), l.roles())
+		r.window = newWindow(time.Now().Add(warmUp), l.groups())
 		s.Servers[0].AfterCommand(r.window.countScript)
-		for i, g := range l.groups() {
+		for i, st := range l.streams() {
 			random := rand.New(rand.NewPCG(seed, uint64(i)))
-			if g.workers > 0 {
-				r.startWorkers(g, random)
+			if st.workers > 0 {
+				r.startWorkers(st, random)
 			} else {
-				r.callers.Go(func() { r.arriveAtRandom(g, random) })
+				r.callers.Go(func() { r.arriveAtRandom(st, random) })
 			}
 		}
 		r.callers.Wait()
@@ -80,34 +80,31 @@ func (r *run) setUp(v version) {
 
 func (r *run) isOver() bool { return r.window.hasEndedFor(usualWait) || r.scene.Failed() }
 
-// arriveAtRandom starts the calls of g, and blocks until the last has started.
-func (r *run) arriveAtRandom(g group, random *rand.Rand) {
+// arriveAtRandom starts the calls of st, and blocks until the last has started.
+func (r *run) arriveAtRandom(st stream, random *rand.Rand) {
 	keys := r.keys()
 	for !r.isOver() {
-		time.Sleep(time.Duration(random.ExpFloat64() / g.rate * float64(time.Second)))
-		client := random.IntN(r.clients)
-		if g.role == visitor {
-			client = guestIndex
-		}
+		time.Sleep(time.Duration(random.ExpFloat64() / st.rate * float64(time.Second)))
+		client := r.drawClient(st, random)
 		names := keys
-		if g.kind != call.Multi {
+		if st.kind != call.Multi {
 			names = []string{keys[random.IntN(len(keys))]}
 		}
 		hold := r.traffic.drawHold(random)
-		r.callers.Go(func() { r.call(g, client, names, hold) })
+		r.callers.Go(func() { r.call(st, client, names, hold) })
 	}
 }
 
 // startWorkers starts callers that never pause. They begin at random times, because names that are released in step
 // would favor a multi lock.
-func (r *run) startWorkers(g group, seeds *rand.Rand) {
+func (r *run) startWorkers(st stream, seeds *rand.Rand) {
 	for _, key := range r.keys() {
-		for i := range g.workers * r.clients {
+		for i := range st.workers * r.clients {
 			random := rand.New(rand.NewPCG(seeds.Uint64(), 0))
 			r.callers.Go(func() {
 				time.Sleep(time.Duration(random.Int64N(int64(warmUp / 2))))
 				for !r.isOver() {
-					r.call(g, i%r.clients, []string{key}, r.traffic.drawHold(random))
+					r.call(st, i%r.clients, []string{key}, r.traffic.drawHold(random))
 				}
 			})
 		}
@@ -115,17 +112,17 @@ func (r *run) startWorkers(g group, seeds *rand.Rand) {
 }
 
 // call makes one call with the client of the given index, and records it if it begins in the window.
-func (r *run) call(g group, client int, names []string, hold time.Duration) {
-	of := r.roleOf(g, client)
+func (r *run) call(st stream, client int, names []string, hold time.Duration) {
+	of := r.groupOf(st, client)
 	isMeasured := r.window.admit(of)
 	began := time.Now()
 	var grantedAt time.Time
-	err := r.fleet[client].Do(r.scene.Ctx, call.Call{Kind: g.kind, Names: names, Wait: g.wait}, func() {
+	err := r.fleet[client].Do(r.scene.Ctx, call.Call{Kind: st.kind, Names: names, Wait: st.wait}, func() {
 		grantedAt = time.Now()
 		time.Sleep(hold)
 	})
 	assert.NoError(r.scene, err)
-	if g.workers > 0 && time.Since(began) == 0 {
+	if st.workers > 0 && time.Since(began) == 0 {
 		r.scene.Error("a call was refused without waiting, so its worker would stop the clock")
 	}
 	switch {

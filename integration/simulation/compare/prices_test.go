@@ -12,7 +12,7 @@ import (
 type price struct {
 	release string // a prefix of the hash of the release with which it was compared
 	load    string // as in the printed table
-	role    role
+	group   group
 	// figures are the medians that the group was measured to get. They take the place of the release's figures.
 	figures figures
 	reason  string
@@ -21,12 +21,28 @@ type price struct {
 type priceList []price
 
 // prices is emptied at each release.
-var prices = priceList{}
+var prices = priceList{
+	{
+		release: "0efede42", load: "plain,3,no-channels,1workers-10ms,TryLock", group: guestCalls,
+		figures: figures{served: 26, grants: 12, wait: 2 * ms},
+		reason:  "with quicker polls, a saturated name is idle less",
+	},
+	{
+		release: "0efede42", load: "expirable,30,no-channels,1workers-10ms,10permits,Wait100ms", group: crowd,
+		figures: figures{served: 100, grants: 155, wait: 179 * ms},
+		reason:  "with quicker polls, ten saturated permits grant less",
+	},
+	{
+		release: "0efede42", load: "expirable,30,no-channels,1workers-10ms,10permits,Wait100ms", group: guestCalls,
+		figures: figures{served: 90, grants: 23, wait: 76 * ms},
+		reason:  "ten saturated permits grant less, so their queue takes longer",
+	},
+}
 
 // find returns the price that applies to a group in a comparison with a release, or nil.
-func (list priceList) find(release string, l load, of role) *price {
+func (list priceList) find(release string, l load, of group) *price {
 	i := slices.IndexFunc(list, func(p price) bool {
-		return strings.HasPrefix(release, p.release) && p.load == l.String() && p.role == of
+		return strings.HasPrefix(release, p.release) && p.load == l.String() && p.group == of
 	})
 	if i < 0 {
 		return nil
@@ -35,8 +51,8 @@ func (list priceList) find(release string, l load, of role) *price {
 }
 
 func TestPriceAppliesOnlyToItsReleaseGroupAndFigures(t *testing.T) {
-	list := priceList{{release: "abc", load: loads[0].String(), role: everyone, figures: figures{served: 70}}}
-	outcomeOf := func(release string, l load, of role, served float64) outcome {
+	list := priceList{{release: "abc", load: loads[0].String(), group: everyone, figures: figures{served: 70}}}
+	outcomeOf := func(release string, l load, of group, served float64) outcome {
 		result, _ := row{price: list.find(release, l, of), before: serving(90), after: serving(served)}.judge()
 		return result
 	}

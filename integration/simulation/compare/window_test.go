@@ -28,7 +28,7 @@ type window struct {
 
 	mu      sync.Mutex
 	end     time.Time // zero until it has enough calls
-	groups  map[role]*tally
+	groups  map[group]*tally
 	scripts int
 }
 
@@ -38,9 +38,9 @@ type tally struct {
 	waits         []time.Duration
 }
 
-func newWindow(start time.Time, roles []role) *window {
-	w := &window{start: start, groups: make(map[role]*tally)}
-	for _, of := range roles {
+func newWindow(start time.Time, groups []group) *window {
+	w := &window{start: start, groups: make(map[group]*tally)}
+	for _, of := range groups {
 		w.groups[of] = new(tally)
 	}
 	return w
@@ -60,7 +60,7 @@ func (w *window) hasEnoughLocked() bool {
 }
 
 // admit reports whether a call that begins now is measured. If so, the caller must record its result.
-func (w *window) admit(of role) bool {
+func (w *window) admit(of group) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.isOpenLocked() {
@@ -79,14 +79,14 @@ func (w *window) hasEndedFor(d time.Duration) bool {
 	return !w.end.IsZero() && time.Since(w.end) >= d
 }
 
-func (w *window) recordGrant(of role, wait time.Duration) {
+func (w *window) recordGrant(of group, wait time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.groups[of].grants++
 	w.groups[of].waits = append(w.groups[of].waits, wait)
 }
 
-func (w *window) recordRefusal(of role, wait time.Duration) {
+func (w *window) recordRefusal(of group, wait time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.groups[of].waits = append(w.groups[of].waits, wait)
@@ -101,11 +101,11 @@ func (w *window) countScript(command []string) {
 }
 
 // figures returns the figures of each group, once all calls have returned.
-func (w *window) figures() map[role]figures {
+func (w *window) figures() map[group]figures {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	seconds := w.end.Sub(w.start).Seconds()
-	results := make(map[role]figures)
+	results := make(map[group]figures)
 	for of, g := range w.groups {
 		results[of] = figures{
 			served:  100 * float64(g.grants) / float64(g.calls),

@@ -183,7 +183,7 @@ func (m meeting) bound() (_ time.Duration, mayStarve bool) {
 	}
 	grant := crowdHold + 4*bubble.RoundTrip
 	if !m.isNotified() {
-		grant += 25 * time.Millisecond // the next client polls
+		grant += 25 * time.Millisecond / 3 // the next client polls
 	}
 	turn := 20*bubble.RoundTrip + grant // a time slice and its last hold
 	isFair, isReader := m.waiter.name == "fair", m.waiter.name == "reader"
@@ -192,7 +192,7 @@ func (m meeting) bound() (_ time.Duration, mayStarve bool) {
 	case isFair:
 		wait = time.Duration(m.clients*crowdWorkers+1) * grant
 	case isReader && !m.isNotified():
-		wait = 2*turn + 100*time.Millisecond
+		wait = 2*turn + 100*time.Millisecond/3
 	case isReader, m.crowd.name == "readers":
 		wait = 2 * turn
 	}

@@ -161,7 +161,7 @@ func TestDeniedSubscriptionFallsBackToPolling(t *testing.T) {
 		s.unlock(h)
 		s.granted(waiter)
 		require.Less(s, time.Since(start), (polls+1)*interval, "the interval is shorter than an eighth of the wait by then")
-		require.LessOrEqual(s, b.scripts(), 8+21+2+2, "25 ms apart until 200 ms, an eighth of the wait until 2.4 s, and then the interval")
+		require.LessOrEqual(s, b.scripts(), 8+30+2+2, "8 ms apart until 67 ms, an eighth of the wait until 2.4 s, and then the interval")
 		require.LessOrEqual(s, denied.Hits(), 4, "SUBSCRIBE is repeated without backoff")
 		require.Contains(s, []int{1, 2, 3, 4}, b.logged("SUBSCRIBE was refused"))
 	})
