@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/checkup"
 	"github.com/holdfast-go/holdfast/internal/dial"
+	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/timeouts"
 )
 
@@ -63,7 +64,7 @@ func Open(url string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := newClient(rdb, rdb, checkup.Sentinels{Master: u.Options.MasterName, Options: func() []redis.Options { return sentinels }}, u.LongDelays, set)
+	c := newClient(rdb, rdb, checkup.Sentinels{Master: u.Options.MasterName, Options: func() []redis.Options { return sentinels }}, u.LongDelays, set, hold.CallSiteAt(1))
 	c.server = dial.DescribeURL(u)
 	return c, nil
 }
@@ -74,6 +75,10 @@ func Open(url string, opts ...Option) (*Client, error) {
 // Unlike Open, Dial keeps the defaults of go-redis for dial_timeout, read_timeout and maintenance notifications. It
 // also applies min_idle_conns and pipeline_min_idle_conns even with TLS. holdfast's calls still get their own
 // [timeouts]. As with Open, closing a connection discards its unsent data.
+//
+// The URL's parameters apply to your commands too. Don't shorten read_timeout: go-redis sends a command again after that
+// timeout, so a stall of Redis can make your command run twice. If holdfast needs a shorter timeout, give it its own
+// client with Open.
 //
 // On a cluster, read_only, route_by_latency and route_randomly send your read-only commands and unsharded subscriptions
 // to replicas. The other commands of holdfast still go to primaries.

@@ -1,0 +1,137 @@
+package holdfast_test
+
+import (
+	"fmt"
+	"log/slog"
+	"os"
+	"os/exec"
+	"runtime"
+	"runtime/metrics"
+	"slices"
+	"testing"
+	"weak"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+)
+
+// isInOwnProcess reports whether the test has a process to itself. Otherwise it runs the test in a new process.
+func isInOwnProcess(t *testing.T) bool {
+	t.Helper()
+	const variable = "HOLDFAST_TEST_OWN_PROCESS"
+	if os.Getenv(variable) != "" {
+		return true
+	}
+	t.Parallel()
+	child := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")
+	child.Env = append(os.Environ(), variable+"=1")
+	out, err := child.CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	require.Contains(t, string(out), "--- PASS: "+t.Name())
+	return false
+}
+
+// logLines receives what a slog.TextHandler writes.
+type logLines chan string
+
+func (l logLines) Write(line []byte) (int, error) {
+	l <- string(line)
+	return len(line), nil
+}
+
+func (l logLines) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
+
+// dropClients creates n clients, and blocks until they are garbage collected and their cleanups have run.
+func dropClients(t *testing.T, n int, create func() (*holdfast.Client, error)) {
+	t.Helper()
+	var dropped []weak.Pointer[holdfast.Client]
+	for range n {
+		c, err := create()
+		require.NoError(t, err)
+		dropped = append(dropped, weak.Make(c))
+	}
+	redistest.Eventually(t, func() bool {
+		runtime.GC()
+		return !slices.ContainsFunc(dropped, func(c weak.Pointer[holdfast.Client]) bool { return c.Value() != nil })
+	}, "the clients are collected")
+	runtime.GC()
+	cleanups := []metrics.Sample{{Name: "/gc/cleanups/executed:cleanups"}, {Name: "/gc/cleanups/queued:cleanups"}}
+	redistest.Eventually(t, func() bool {
+		metrics.Read(cleanups)
+		return cleanups[0].Value.Uint64() == cleanups[1].Value.Uint64()
+	}, "their cleanups run")
+}
+
+// createdInNextLine returns the attribute that names the line after its call.
+func createdInNextLine() string {
+	_, _, line, _ := runtime.Caller(1)
+	return fmt.Sprintf("/client_unclosed_test.go:%d", line+1)
+}
+
+func TestOnlyTheHundredthUnclosedClientIsLogged(t *testing.T) {
+	if !isInOwnProcess(t) {
+		return
+	}
+	rdb, lines := redis.NewClient(&redis.Options{Addr: server.Addr()}), make(logLines, 1000)
+	defer rdb.Close()
+	logged, running := holdfast.WithLogger(lines.logger()), goleak.IgnoreCurrent()
+
+	var kept []*holdfast.Client
+	for range 1000 {
+		kept = append(kept, clienttest.New(t, rdb, logged))
+	}
+	for _, end := range []func(*holdfast.Client) error{
+		(*holdfast.Client).Close,
+		func(c *holdfast.Client) error { return c.Shutdown(t.Context()) },
+	} {
+		dropClients(t, 1000, func() (*holdfast.Client, error) {
+			c, err := holdfast.New(rdb, logged)
+			require.NoError(t, err)
+			return c, end(c)
+		})
+	}
+	dropClients(t, 99, func() (c *holdfast.Client, err error) {
+		c, err = holdfast.New(rdb, logged, holdfast.WithObserver(func(holdfast.Event) { c.ID() })) // it leads to its client
+		return c, err
+	})
+
+	site := createdInNextLine()
+	dropClients(t, 1, func() (*holdfast.Client, error) { return holdfast.New(rdb, logged) })
+	line := redistest.Receive(t, lines, "the warning")
+	require.Contains(t, line, `level=WARN msg="holdfast: many clients were dropped without Close: keep each client and close it; one per process is usually enough"`)
+	require.Contains(t, line, site)
+
+	dropClients(t, 300, func() (*holdfast.Client, error) { return holdfast.New(rdb, logged) })
+	redistest.Eventually(t, func() bool { return goleak.Find(running) == nil }, "all records are delivered")
+	require.Empty(t, lines)
+	runtime.KeepAlive(kept)
+}
+
+func TestUnclosedClientsAreLoggedWithoutALoggerAndKeepTheirLocks(t *testing.T) {
+	if !isInOwnProcess(t) {
+		return
+	}
+	lines := make(logLines, 1000)
+	slog.SetDefault(lines.logger())
+	rdb := redis.NewClient(&redis.Options{Addr: server.Addr()})
+	defer rdb.Close()
+
+	var lock holdfast.Locker
+	dropClients(t, 99, func() (*holdfast.Client, error) {
+		c, err := holdfast.New(rdb, clienttest.Options()...)
+		lock = c.Lock("n")
+		return c, err
+	})
+	site := createdInNextLine()
+	dropClients(t, 1, func() (*holdfast.Client, error) { return holdfast.Open(server.URL()) })
+	require.Contains(t, redistest.Receive(t, lines, "the warning"), site)
+
+	hold, err := lock.TryLock(t.Context())
+	require.NoError(t, err)
+	require.NoError(t, hold.Unlock(t.Context()))
+}
