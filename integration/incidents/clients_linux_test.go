@@ -26,10 +26,10 @@ type setup string
 const (
 	opened  setup = "Open"
 	dialed  setup = "Dial"
-	advised setup = "New"      // on a go-redis client with the settings that the doc comment of New advises
-	control setup = "go-redis" // such a client alone
+	advised setup = "New"      // on a go-redis client with the settings that docs/setup.md advises
+	control setup = "go-redis" // such a client alone, but with the read timeout of Open
 
-	patient        setup = "New-5s"      // with the timeouts that the doc comment of New advises for a fleet with TLS
+	patient        setup = "New-5s"      // advised, with the command timeout for a fleet with TLS
 	patientControl setup = "go-redis-5s" // its go-redis client alone
 )
 
@@ -67,12 +67,12 @@ func (d *deployment) url() string {
 	return scheme + "://" + strings.Join(e.Addrs, ",") + "?" + query.Encode()
 }
 
-// goRedis returns a client with the settings that the doc comment of New advises.
+// goRedis returns a client with the settings that docs/setup.md advises. It keeps the default ReadTimeout of 5 s.
 func (d *deployment) goRedis(t *testing.T, mods ...func(*redis.UniversalOptions)) redis.UniversalClient {
 	e := d.Endpoint()
 	o := &redis.UniversalOptions{
 		Addrs: e.Addrs, MasterName: e.MasterName, TLSConfig: d.primary.Server().Options().TLSConfig,
-		ReadTimeout: 1500 * time.Millisecond, ContextTimeoutEnabled: true, DialerRetries: 1, DialTimeout: 3 * time.Second,
+		ContextTimeoutEnabled: true, DialerRetries: 1, DialTimeout: 3 * time.Second,
 		MinIdleConns: d.minIdleConns,
 	}
 	if o.TLSConfig != nil && e.Kind != topology.Cluster {
@@ -86,14 +86,14 @@ func (d *deployment) goRedis(t *testing.T, mods ...func(*redis.UniversalOptions)
 	return rdb
 }
 
-func patientReads(o *redis.UniversalOptions) { o.ReadTimeout = 5 * time.Second }
+func shortReads(o *redis.UniversalOptions) { o.ReadTimeout = 1500 * time.Millisecond }
 
 // connect returns n clients that have made one request.
 func (d *deployment) connect(t *testing.T, s setup, n int) (clients []*client) {
 	for i := range n {
 		c := &client{setup: s, name: fmt.Sprint(tag, s, i)}
 		if s == control {
-			c.useGoRedis(d.goRedis(t))
+			c.useGoRedis(d.goRedis(t, shortReads))
 		} else {
 			c.useHoldfast(t, d.holdfast(t, s))
 		}
@@ -114,7 +114,7 @@ func (d *deployment) holdfast(t *testing.T, s setup, opts ...holdfast.Option) (c
 		t.Cleanup(func() { assert.NoError(t, rdb.Close()) })
 		c, err = holdfast.New(rdb, opts...)
 	case patient:
-		c, err = holdfast.New(d.goRedis(t, patientReads), append(opts, holdfast.WithCommandTimeout(10*time.Second))...)
+		c, err = holdfast.New(d.goRedis(t), append(opts, holdfast.WithCommandTimeout(10*time.Second))...)
 	default:
 		c, err = holdfast.New(d.goRedis(t), opts...)
 	}

@@ -146,7 +146,7 @@ func (d *deployment) connectFleet(t *testing.T, s setup, clients int) *fleet {
 		<-next
 		name := fmt.Sprint(tag, i)
 		if s == patientControl {
-			rdb := d.goRedis(t, patientReads)
+			rdb := d.goRedis(t)
 			f.add(t, setAndDelete(rdb, name))
 			if *hasQueries {
 				f.add(t, func(ctx context.Context) error { return rdb.Exists(ctx, name).Err() })

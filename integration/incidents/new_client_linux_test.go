@@ -41,7 +41,7 @@ func TestNewClientWaitsOnlyOnceForAHungNode(t *testing.T) {
 		return slices.Max(times)
 	}
 	plain := slowest(func() func(string) error {
-		rdb := d.goRedis(t)
+		rdb := d.goRedis(t, shortReads)
 		return func(name string) error { return rdb.Exists(t.Context(), name).Err() }
 	})
 	require.Greater(t, plain, time.Second, "a client has met the hung node")

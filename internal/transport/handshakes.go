@@ -92,8 +92,8 @@ func (s *server) scheduleHandshakeLocked(now time.Time, b *batch) time.Time {
 	case h.slowAddAt.IsZero():
 		h.slowAddAt = now.Add(rand.N(maxGrowthDelay))
 	}
-	// The connection in use may be dead, so another is allowed sooner if a batch has outlasted the advised read timeout. In a
-	// storm every batch does, so that happens only once in maxGrowthDelay.
+	// The connection in use may be dead, so another is allowed sooner if a batch has had no reply for deadConnTime. In a
+	// storm that is true of every batch, so that happens only once in maxGrowthDelay.
 	unanswered := min(s.conns.silence(now), now.Sub(c.sentAt))
 	early := later(now.Add(deadConnTime-unanswered), h.earlyAt.Add(maxGrowthDelay))
 	if now.Before(h.slowAddAt) && !now.Before(early) {
