@@ -141,6 +141,8 @@ _, _, _, _, _, _, _, _, _ = rdb, url, n, d, ttl, total, a, b, c
 			switch call := span[1]; {
 			case strings.Contains(call, ":="):
 				code.WriteString("{ " + call + "; _, _ = hold, err }\n")
+			case strings.HasPrefix(call, "max("):
+				code.WriteString("_ = " + call + "\n")
 			case strings.HasSuffix(call, ")"):
 				code.WriteString(call + "\n")
 			case strings.HasPrefix(call, "holdfast."):

@@ -2,9 +2,11 @@ package holdfasttest
 
 import "go.uber.org/goleak"
 
-// LeakOptions returns the options for a leak check in a test that shares its server and clients with other tests. They
-// ignore the goroutines that exist now, and the goroutines that serve the server's connections:
+// LeakOptions returns the options for a leak check in a test whose server and clients are still open. They ignore the
+// goroutines that exist now, and the goroutines that serve the server's connections. So call LeakOptions after the server
+// has started, and before the code under test:
 //
+//	server := holdfasttest.NewServer(t)
 //	defer goleak.VerifyNone(t, holdfasttest.LeakOptions()...)
 //
 // The goroutines of a client from [Server.Client] exit by themselves when the client holds nothing and has no waiter.

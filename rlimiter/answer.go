@@ -53,7 +53,7 @@ func (l *Limiter) warnOfStoredRate(detail string, site hold.CallSite) {
 	}
 	l.obj.Svc.WarnStoredLimit(core.StoredLimit{
 		Kind: "limiter", Name: l.Name(), Stored: describeRate(strings.Split(stored, ",")), Default: describeRate(strings.Fields(l.defaultText)),
-		Remedy: "call EnsureRate with the default, or use Client.Quota, which stores no rate", Site: site,
+		Remedy: "call EnsureRate with the default, or use Client.Quota under a new name, because a quota stores no rate", Site: site,
 	})
 }
 

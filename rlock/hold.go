@@ -68,7 +68,7 @@ func (h *Hold) Token() int64 { return h.state().Token() }
 
 // ExpiresAt returns the time at which the hold expires unless it is renewed. The key in Redis
 // expires slightly later. The result is never beyond the limit of [AtMost].
-// After the hold has ended, ExpiresAt returns the zero time.
+// After the hold has ended, ExpiresAt returns the zero time, so the remaining time is max(0, time.Until(h.ExpiresAt())).
 //
 // A MultiLock's hold expires as soon as any of its members does. A QuorumLock's hold expires when fewer than a majority
 // of its members remain.

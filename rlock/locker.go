@@ -83,6 +83,8 @@ type Locker interface {
 	//
 	// IsLocked and TTL always query Redis. IsHeld and HoldCount query it only if the client knows of a hold
 	// for ctx. The queries go to the primary, even if a cluster client is configured to read from replicas.
+	// A client that was opened on a replica gets stale replies without an error, also from ForceUnlock; Client.Ping
+	// detects that.
 	//
 	// Errors: ErrUnavailable, ErrDenied, ErrInvalid, ErrClosed, the context's error.
 	IsLocked(ctx context.Context) (bool, error)

@@ -48,7 +48,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the {{ $labels.holdfast_kind }} calls of {{ $labels.job }} fail or time out"
-          action: Run holdfast doctor. If Redis is healthy, run holdfast ls --stuck-after 2s to find a holder that hangs.
+          action: Run holdfast doctor. If Redis is healthy, run holdfast ls --longer-than 2s to find a holder that hangs.
 
       - alert: HoldfastRenewalsFail
         expr: sum by (job, instance) (rate(holdfast_renewal_failures_total[2m])) > 0
