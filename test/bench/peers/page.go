@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"os/exec"
 	"regexp"
 	"runtime"
 	"runtime/debug"
@@ -44,10 +45,23 @@ func render(text string, data any) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// Machine describes where and when the figures were measured.
+// Machine describes where and when the figures were measured, and with which code.
 func (p page) Machine() string {
-	return fmt.Sprintf("%d processors (%s), %s/%s, %s, %s",
-		runtime.NumCPU(), processorModel(), runtime.GOOS, runtime.GOARCH, runtime.Version(), time.Now().UTC().Format(time.DateOnly))
+	return fmt.Sprintf("%d processors (%s), %s/%s, %s, %s, holdfast at %s",
+		runtime.NumCPU(), processorModel(), runtime.GOOS, runtime.GOARCH, runtime.Version(), time.Now().UTC().Format(time.DateOnly), commit())
+}
+
+// commit names the commit of the working tree, and says if its code has changed since.
+func commit() string {
+	hash, err := exec.Command("git", "rev-parse", "--short=8", "HEAD").Output()
+	if err != nil {
+		return "an unknown commit"
+	}
+	changes, err := exec.Command("git", "status", "--porcelain", "--", ":/*.go", ":/*.lua").Output()
+	if err != nil || len(changes) > 0 {
+		return fmt.Sprintf("commit %s with changes", bytes.TrimSpace(hash))
+	}
+	return fmt.Sprintf("commit %s", bytes.TrimSpace(hash))
 }
 
 // processorModel returns the name that Linux reports for the processor.
