@@ -92,7 +92,7 @@ type (
 // f is called concurrently, and must not lock or unlock anything through the client. A panic in f is recovered and
 // logged. A call such as Lock blocks until f has handled the events of that call. The events of renewals and losses are
 // queued instead, and delivered in order. If f falls 65,536 events behind, Renewed and RenewalFailed are dropped.
-// [Client.Close] waits up to 2.1 s for that queue.
+// [Client.Close] waits a limited time for that queue.
 func WithObserver(f func(Event)) Option {
 	if f == nil {
 		return invalidOption("WithObserver(nil): omit the option instead")

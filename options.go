@@ -375,7 +375,7 @@ func cleanLabel(s string) string {
 //
 // The handler runs on a background goroutine, so it never delays a call, a renewal or the end of a hold. If it
 // falls 65,536 records behind, further records are dropped and a warning reports their number. [Client.Close] waits
-// up to 2.1 s for the queue to drain, so call it before the process exits.
+// a limited time for the queue to drain, so call it before the process exits.
 //
 // [three rules]: https://github.com/holdfast-go/holdfast/blob/main/docs/logs.md#without-a-logger
 func WithLogger(log *slog.Logger) Option {

@@ -3,7 +3,8 @@
 --
 -- KEYS[1]  lock  hash: holder ID -> number of holds; absent if the lock is free. A holder ID of this
 --                module is <client id>:<owner id>:<sequence number>. The number grows with every new ID
---                of a client and is never reused, so a delayed duplicate finds nothing that it could change
+--                of a client, and an ID isn't used again once it has left the lock, so a delayed duplicate
+--                finds nothing that it could change
 -- ARGV     see the script that follows
 --
 -- Returns  nothing: this file only defines functions

@@ -70,10 +70,10 @@ func AtLeast(d time.Duration) Option { return hold.AtLeast(d) }
 //
 // When d has passed since the grant, the contexts of the hold and its re-entries are canceled with ErrHeldTooLong,
 // which matches ErrLost. One safety margin later the lock is released, whether or not the holder has returned. The
-// margin is about 1% of the client's lease, so it is 300 ms by default. If the hold has a shorter fixed lease, the
-// margin is about 1% of that lease. If Unlock is called during the margin, it releases the lock at once and returns
-// ErrHeldTooLong. Other locks that were acquired inside the hold stay held, so give each its own AtMost. Use a fencing
-// token if a holder that ignores its context could do harm.
+// margin is 1% of the client's lease, so it is 300 ms by default. If the hold has a shorter fixed lease, the margin is
+// 1% of that lease. It is at least 10 ms, or a quarter of the lease if that is less. If Unlock is called during the
+// margin, it releases the lock at once and returns ErrHeldTooLong. Other locks that were acquired inside the hold stay
+// held, so give each its own AtMost. Use a fencing token if a holder that ignores its context could do harm.
 //
 // [AtLeast] still applies. Extend doesn't move the limit, and Detach returns ErrInvalid. For a MultiLock or QuorumLock,
 // d starts when the whole lock is acquired.

@@ -138,9 +138,9 @@ api() {
   for package in $packages; do
     (cd "$last" && "$root/.cache/tools/apidiff" -w "$tmp/old.api" "$package")
     changes=$(cd "$root" && "$root/.cache/tools/apidiff" -incompatible "$tmp/old.api" "$package")
-    # Only the root package has a *hold.Services, so no user can call a function that takes one.
+    # Only the root package has a *core.Services, so no user can call a function that takes one.
     # Nor can a user name the type settings, which apidiff reaches through the parameter of holdfast.Option.
-    if grep -vE '^$|changed from func\([^)]*/internal/(hold|core)\.Services|^- settings\.|method set of \*settings:' <<<"$changes" | sed "s|^|$package |" | grep .; then rc=1; fi
+    if grep -vE '^$|changed from func\([^)]*/internal/core\.Services|^- settings\.|method set of \*settings:' <<<"$changes" | sed "s|^|$package |" | grep .; then rc=1; fi
   done
   echo "$(wc -l <<<"$packages") packages compared"
   return "$rc"

@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2034,SC2154
 # The releases, and how scripts/compat.sh and scripts/compare.sh build them. The caller sets root to the repository's root.
 
-# Oldest first: the last release of each storage format. Full hashes, so that they can be fetched.
+# Every release, oldest first. Full hashes, so that they can be fetched.
 releases=(
   9a3b61f5684640434cc1888b9d2939a2b45095fa
   f454777ca136fe82e95c5c15b5ab2f06fe5e0882

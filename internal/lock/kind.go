@@ -131,7 +131,7 @@ type Args struct {
 	Key     string
 	Channel string // empty: publish nothing
 	// HolderID is <client ID>:<owner ID>:<sequence number>. The number grows with every new holder ID of a client
-	// and is never reused, so a delayed duplicate finds nothing that it could change.
+	// and an ID isn't used again once it has left the lock, so a delayed duplicate finds nothing that it could change.
 	HolderID string
 	// Seq orders the updates of a read-write lock. It comes from the same sequence as the numbers in holder IDs.
 	Seq uint64
