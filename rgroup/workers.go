@@ -100,7 +100,7 @@ func (ws *workers) run(ctx context.Context, shard string) error {
 	for {
 		lasted, err := ws.campaign(ctx, shard)
 		failure, hasFailed := errors.AsType[*workerError](err)
-		hasFailed = hasFailed && failure.from == ws
+		hasFailed = hasFailed && failure.from == ws && !errors.Is(context.Cause(ctx), failure) // the cause is another worker's error
 		isClosing := errors.Is(err, errs.ErrClosed) && task.IsClosed(ws.group.obj.Svc.Waits.Closed)
 		delay := deniedDelay
 		switch {

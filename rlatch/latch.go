@@ -102,8 +102,9 @@ func (l *Latch) TrySetCount(ctx context.Context, n int64) (bool, error) {
 //
 // Errors:
 //   - ErrUncertain: no reply arrived in time, or ctx was canceled first. The command is retried in the
-//     background. It is dropped if Redis denies a retry, if it gets no reply within ten minutes, or if the client is
-//     closed first. The client then [logs] "a release may not have reached Redis".
+//     background. It is dropped if Redis denies a retry, or if the client is closed first. It is also dropped if an
+//     attempt may have reached Redis, and no reply follows within ten minutes. The client then [logs]
+//     "a release may not have reached Redis".
 //   - ErrInvalid: the name is invalid, or the key holds another kind of value
 //   - ErrDenied, ErrClosed
 //

@@ -28,8 +28,9 @@ import (
 //   - ErrDenied, ErrClosed
 //
 // After ErrUncertain or ErrUnavailable, the release continues in the background, where it removes at most 200
-// grants. The release is dropped if Redis denies a retry, if it gets no reply within ten minutes, or if the client is
-// closed first. The client then [logs] "a release may not have reached Redis".
+// grants. The release is dropped if Redis denies a retry, or if the client is closed first. It is also dropped if an
+// attempt may have reached Redis, and no reply follows within ten minutes. The client then [logs]
+// "a release may not have reached Redis".
 //
 // [logs]: https://github.com/holdfast-go/holdfast/blob/main/docs/logs.md#other-errors
 func (l *Limiter) Release(ctx context.Context, n int64) error {

@@ -51,8 +51,9 @@ type correction struct {
 // extra charge may take the usage above the limit, which delays later calls.
 //
 // Settle blocks for one command. The command is sent even if ctx is already done. If no reply arrives in time, it is
-// retried in the background. It is dropped if Redis denies a retry, if it gets no reply within ten minutes, or if the
-// client is closed first. The client then [logs] "a release may not have reached Redis".
+// retried in the background. It is dropped if Redis denies a retry, or if the client is closed first. It is also
+// dropped if an attempt may have reached Redis, and no reply follows within ten minutes. The client then [logs]
+// "a release may not have reached Redis".
 //
 // Errors:
 //   - ErrInvalid: a cost is invalid, the key holds something else, or Acquire didn't return this grant

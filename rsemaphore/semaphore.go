@@ -169,8 +169,9 @@ func (c countAcquirer) Undo(a *wait.Attempt, from, to int) numbered.Operation {
 //
 // Errors:
 //   - ErrUncertain: no reply arrived in time, or ctx was canceled first. The release is retried in the
-//     background, and takes effect at most once. The release is dropped if Redis denies a retry, if it gets no reply
-//     within ten minutes, or if the client is closed first. The client then [logs] "a release may not have reached Redis".
+//     background, and takes effect at most once. The release is dropped if Redis denies a retry, or if the client is
+//     closed first. It is also dropped if an attempt may have reached Redis, and no reply follows within ten minutes.
+//     The client then [logs] "a release may not have reached Redis".
 //   - ErrInvalid: as for [Semaphore.Acquire], or the number of permits would overflow 53 bits
 //   - ErrDenied, ErrClosed
 //

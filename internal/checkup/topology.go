@@ -90,6 +90,7 @@ func probeName() string { return "holdfast-ping:" + uuid.NewString() }
 
 // readLayout returns the cluster's layout. If it can't be read, exact is false and the layout is a sample.
 func (c checkup) readLayout(ctx context.Context) (l *layout, exact bool) {
+	var seemsClosed bool
 	ranges, err := query(ctx, c, func(ctx context.Context) ([]redis.ClusterSlot, error) {
 		if cluster, ok := c.transport.Bare().(*redis.ClusterClient); ok {
 			// This reloads the client's view and waits for it, so that a former primary isn't examined.
@@ -97,9 +98,13 @@ func (c checkup) readLayout(ctx context.Context) (l *layout, exact bool) {
 				return nil, err
 			}
 		}
-		return c.transport.Redis().ClusterSlots(ctx).Result()
+		ranges, err := c.transport.Redis().ClusterSlots(ctx).Result()
+		if seemsClosed = errors.Is(err, redis.ErrClosed); seemsClosed {
+			return nil, nil // the cluster client has retried with pauses, and query would repeat those
+		}
+		return ranges, err
 	})
-	if err != nil { // if it also affects locks, the probes report it
+	if err != nil || seemsClosed { // if it also affects locks, the probes report it
 		return sampledLayout(), false
 	}
 	return layoutOf(ranges), true

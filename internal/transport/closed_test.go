@@ -86,18 +86,10 @@ func TestConnectionClosedInItsHandshakeIsNoClosedClient(t *testing.T) {
 		}
 	}
 
-	for name, send := range map[string]func(*Transport) error{
-		"the first slot map, for WAIT": func(tr *Transport) error {
-			_, err := tr.masterFor(t.Context(), "n")
-			return err
-		},
-		"the sharding probe without a key": func(tr *Transport) error { return tr.probeSharding(t.Context(), "") },
-	} {
-		tr := transportOn(t, newClusterClient(), Config{})
-		provider.Fail(maxResendsAfterClosed)
-		require.NotErrorIs(t, send(tr), redis.ErrClosed, name)
-		require.True(t, provider.HasFailed(), name)
-	}
+	provider.Fail(maxResendsAfterClosed)
+	_, err := transportOn(t, newClusterClient(), Config{}).masterFor(t.Context(), "n")
+	require.NoError(t, err, "the first slot map, which WAIT needs")
+	require.True(t, provider.HasFailed())
 }
 
 func TestErrClosedOfWaitAfterAReplyIsALostReply(t *testing.T) {

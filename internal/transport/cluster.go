@@ -53,10 +53,11 @@ func (t *Transport) shardedAt(ctx context.Context, key string) (bool, error) {
 }
 
 // probeSharding sends a command that only a server with sharded pub/sub knows. go-redis would send it to any node.
+// Without a key, the cluster client retries redis.ErrClosed by itself, and so does the hub.
 func (t *Transport) probeSharding(ctx context.Context, key string) error {
 	probe := redis.NewCmd(ctx, "pubsub", "shardnumsub", key)
 	if key == "" {
-		return resendAfterClosed(func() error { return t.cluster.Process(ctx, probe) })
+		return t.cluster.Process(ctx, probe)
 	}
 	err := resendAfterClosed(func() error {
 		node, err := t.cluster.MasterForKey(ctx, key)

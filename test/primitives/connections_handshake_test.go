@@ -240,3 +240,54 @@ func TestShardRunsAfterErrClosedOrElseItsMemberLeaves(t *testing.T) {
 		})
 	}
 }
+
+func TestOtherShardsHaveNotFailedWhenOneEndsTheMembership(t *testing.T) {
+	t.Parallel()
+	hook := closedHook{"the-shard", new(atomic.Int32)}
+	hook.failures.Store(4)
+	rdb := redistest.Start(t).Client(t)
+	rdb.AddHook(hook)
+	var log strings.Builder
+	c := newClient(t, rdb, holdfast.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+	err := c.Group("g").Serve(t.Context(), []string{"another", hook.keyPart}, func(ctx context.Context, _ rgroup.Shard) error {
+		<-ctx.Done()
+		return nil
+	})
+	require.ErrorIs(t, err, holdfast.ErrClosed)
+	require.NoError(t, c.Close())
+	require.NotContains(t, log.String(), "a shard failed")
+}
+
+// commandCounter counts the commands with one name that are sent alone.
+type commandCounter struct {
+	name  string
+	count *atomic.Int32
+}
+
+func (commandCounter) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (h commandCounter) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		if cmd.FullName() == h.name {
+			h.count.Add(1)
+		}
+		return next(ctx, cmd)
+	}
+}
+
+func (commandCounter) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+// A cluster client sleeps between its own retries.
+func TestPingAsksAClosedClusterClientForItsSlotsOnce(t *testing.T) {
+	t.Parallel()
+	rdb := redistest.StartCluster(t, 1).Client(t)
+	c := newClient(t, rdb)
+	require.NoError(t, c.Ping(t.Context()))
+	hook := commandCounter{name: "cluster slots", count: new(atomic.Int32)}
+	rdb.AddHook(hook)
+	require.NoError(t, rdb.Close())
+	require.ErrorIs(t, c.Ping(t.Context()), holdfast.ErrClosed)
+	require.EqualValues(t, 1, hook.count.Load())
+}
