@@ -196,9 +196,10 @@ func (m meeting) bound() (_ time.Duration, mayStarve bool) {
 	case isReader, m.crowd.name == "readers":
 		wait = 2 * turn
 	}
-	// A client polls only once it has been refused something. These two kinds publish nothing before their first release.
+	// A client polls once it has been refused something, or a queue has reported a refusal. These two kinds join no queue, and
+	// publish nothing before their first release.
 	isUnaware := func(u server.User) bool {
-		return u == server.WithChannels || (u == server.WithoutPublish && (isFair || isReader))
+		return (isFair || isReader) && (u == server.WithChannels || u == server.WithoutPublish)
 	}
 	if m.crowdUser != server.WithChannels && isUnaware(m.waiterUser) {
 		wait += pollInterval
