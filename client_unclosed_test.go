@@ -100,6 +100,9 @@ func TestOnlyTheHundredthUnclosedClientIsLogged(t *testing.T) {
 		return c, err
 	})
 
+	silenced := holdfast.WithLogger(slog.New(slog.DiscardHandler))
+	dropClients(t, 1, func() (*holdfast.Client, error) { return holdfast.New(rdb, silenced) })
+
 	site := createdInNextLine()
 	dropClients(t, 1, func() (*holdfast.Client, error) { return holdfast.New(rdb, logged) })
 	line := redistest.Receive(t, lines, "the warning")
