@@ -63,7 +63,7 @@ func ExampleNew_rotatingCredentials() {
 	var token atomic.Pointer[string]
 	token.Store(new("first token")) // store the next token before this one expires
 
-	options := server.Options() // in production, also set the timeouts that New lists, and a TLSConfig
+	options := server.Options() // in production, also use the settings that docs/setup.md advises, and a TLSConfig
 	options.CredentialsProviderContext = func(context.Context) (user, password string, err error) {
 		return "default", *token.Load(), nil
 	}

@@ -35,8 +35,8 @@ import (
 //
 //   - The members after the first are so busy that waiting for all of them takes over a second. That happens, for
 //     example, with four members that each have a wait of 400 ms. The wait for a single plain or fenced lock can also
-//     reach a second, because each client that saturates the lock keeps it for a time slice. A slice grows with the
-//     round trip, so on a slower link fewer clients are enough.
+//     reach a second if many clients saturate it, because each keeps it for a time slice. A slice grows with the round
+//     trip, so on a slower link fewer clients are enough.
 //   - The client gets no notifications, and several members are saturated.
 //   - Other code nests the same locks in another order. Suppose that a call holds some members while it waits for
 //     another member, and that one holder keeps that member throughout the wait. For up to 30 s afterwards, the
