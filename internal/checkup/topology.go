@@ -90,7 +90,7 @@ func probeName() string { return "holdfast-ping:" + uuid.NewString() }
 
 // readLayout returns the cluster's layout. If it can't be read, exact is false and the layout is a sample.
 func (c checkup) readLayout(ctx context.Context) (l *layout, exact bool) {
-	var seemsClosed bool
+	var seemsClosed bool // read it only if query returns nil; otherwise the function may still be running
 	ranges, err := query(ctx, c, func(ctx context.Context) ([]redis.ClusterSlot, error) {
 		if cluster, ok := c.transport.Bare().(*redis.ClusterClient); ok {
 			// This reloads the client's view and waits for it, so that a former primary isn't examined.
@@ -99,7 +99,7 @@ func (c checkup) readLayout(ctx context.Context) (l *layout, exact bool) {
 			}
 		}
 		ranges, err := c.transport.Redis().ClusterSlots(ctx).Result()
-		if seemsClosed = errors.Is(err, redis.ErrClosed); seemsClosed {
+		if seemsClosed = c.svc.Runner.IsCluster && errors.Is(err, redis.ErrClosed); seemsClosed {
 			return nil, nil // the cluster client has retried with pauses, and query would repeat those
 		}
 		return ranges, err

@@ -247,9 +247,11 @@ func TestOtherShardsHaveNotFailedWhenOneEndsTheMembership(t *testing.T) {
 	hook.failures.Store(4)
 	rdb := redistest.Start(t).Client(t)
 	rdb.AddHook(hook)
-	var log strings.Builder
+	var log redistest.Diary
 	c := newClient(t, rdb, holdfast.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
-	err := c.Group("g").Serve(t.Context(), []string{"another", hook.keyPart}, func(ctx context.Context, _ rgroup.Shard) error {
+	ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
+	defer cancel()
+	err := c.Group("g").Serve(ctx, []string{"another", hook.keyPart}, func(ctx context.Context, _ rgroup.Shard) error {
 		<-ctx.Done()
 		return nil
 	})
