@@ -137,3 +137,12 @@ func (f *fixture) nextPoll(status Status) time.Duration {
 	}
 	return regular
 }
+
+// timeToPoll arms a new poller, and returns how long it takes to wake its waiter.
+func (f *fixture) timeToPoll(place Place, afterMiss time.Duration) time.Duration {
+	armedAt := time.Now()
+	woken := make(chan struct{})
+	f.NewPoller(func() { close(woken) }).Arm(armedAt, place, afterMiss)
+	<-woken
+	return time.Since(armedAt)
+}

@@ -34,7 +34,7 @@ func TestSilentRivalsOnManyNamesAreForgotten(t *testing.T) {
 		for i := range 60 * perSecond {
 			f.meetSilentRival(fmt.Sprint(i))
 			require.LessOrEqual(t, len(f.refusals.rivals.until), 4*perSecond)
-			time.Sleep(time.Second / perSecond)
+			pass(time.Second / perSecond)
 		}
 	})
 }
