@@ -119,7 +119,7 @@ var ErrUpgrade = errs.ErrUpgrade
 //
 // go-redis also reports a closed client if a failover or a streaming provider of credentials interrupts the handshake of
 // a connection. The client then sends its command again, so a call returns ErrClosed only if that happens four times in a row.
-// holdfast adds no pause between the four, so they can all fail if the provider keeps failing for even a few milliseconds.
+// holdfast adds no pause between the four, so they can all fail if the provider keeps calling OnError for even a few milliseconds.
 var ErrClosed = errs.ErrClosed
 
 // ErrNoLeader means that an election currently has no leader. That is normal between two terms. If it lasts longer than
