@@ -23,7 +23,7 @@ const (
 	beginsAt, endsAt = 8 * time.Second, 33 * time.Second
 	// outage is how long a single server hangs or is off.
 	outage = 6 * time.Second
-	// muchLater is by how much holdfast may be served later than go-redis. It covers a read timeout and a pause before a handshake.
+	// muchLater is by how much holdfast may be served later than go-redis. It covers a timeout and a pause before a handshake.
 	muchLater = 5 * time.Second
 	// slowestControl limits what go-redis excuses after a primary is back. Its cluster client can keep a dead node for a minute.
 	slowestControl = 4 * time.Second
