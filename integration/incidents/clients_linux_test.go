@@ -109,7 +109,7 @@ func (d *deployment) holdfast(t *testing.T, s setup, opts ...holdfast.Option) (c
 	case opened:
 		c, err = holdfast.Open(d.url(), opts...)
 	case dialed:
-		rdb, dialErr := holdfast.Dial(d.url() + "&read_timeout=1500ms")
+		rdb, dialErr := holdfast.Dial(d.url())
 		require.NoError(t, dialErr)
 		t.Cleanup(func() { assert.NoError(t, rdb.Close()) })
 		c, err = holdfast.New(rdb, opts...)

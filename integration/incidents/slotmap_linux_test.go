@@ -141,10 +141,13 @@ func TestSlotMapHidesNoFailedPrimaryFromAListing(t *testing.T) {
 				_, err := holder.Lock(name).Lock(t.Context(), holdfast.Lease(time.Hour))
 				require.NoError(t, err)
 			}
-			clients := make(map[setup]*holdfast.Client)
-			for _, s := range []setup{opened, dialed, advised} {
-				clients[s] = d.holdfast(t, s)
-				require.NoError(t, clients[s].Ping(t.Context()))
+			// A shared client may wait for its ReadTimeout of 5 s, if go-redis asks the hung node for the slot map.
+			longer := holdfast.WithCommandTimeout(10 * time.Second)
+			clients := map[setup]*holdfast.Client{
+				opened: d.holdfast(t, opened), dialed: d.holdfast(t, dialed, longer), advised: d.holdfast(t, advised, longer),
+			}
+			for _, c := range clients {
+				require.NoError(t, c.Ping(t.Context()))
 			}
 			fail(t, d.primary)
 			d.awaitFailure(t, d.primary)
