@@ -82,8 +82,8 @@ func (c *Client) Inspect(ctx context.Context, name string) (Info, error) {
 //
 //   - [ErrInvalid] if the pattern is empty.
 //   - [ErrUnavailable]. If one or two primaries have failed in a cluster that has cluster-require-full-coverage set to
-//     no, Locks first yields the names on the other primaries, and then this error. If a primary hangs, that needs a
-//     read timeout below the command timeout, which a client from [Open] has by default.
+//     no, Locks first yields the names on the other primaries, and then this error. But it can fail before any name if
+//     several nodes hang, or if one hangs and a client from [New] has a ReadTimeout above the command timeout.
 //   - [ErrDenied], [ErrClosed], or the context's error.
 func (c *Client) Locks(ctx context.Context, pattern string) iter.Seq2[Info, error] {
 	return inspect.All(ctx, c.services, pattern)
