@@ -17,6 +17,7 @@ releases=(
   63fd9dd569cbfac5b3e66db0f486faaf6e6e3566
   fa9611110873393e960deeb6595036fc2b8f026c
   0efede42552281637d7192ff8eb1e47ac6891e96
+  dd7bfea03bd3291867d56e16c8dba5daaf959639
 )
 
 # unpack puts the files of a commit into a new directory.

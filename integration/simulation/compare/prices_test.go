@@ -21,23 +21,7 @@ type price struct {
 type priceList []price
 
 // prices is emptied at each release.
-var prices = priceList{
-	{
-		release: "0efede42", load: "plain,3,no-channels,1workers-10ms,TryLock", group: guestCalls,
-		figures: figures{served: 26, grants: 12, wait: 2 * ms},
-		reason:  "with quicker polls, a saturated name is idle less",
-	},
-	{
-		release: "0efede42", load: "expirable,30,no-channels,1workers-10ms,10permits,Wait100ms", group: crowd,
-		figures: figures{served: 100, grants: 155, wait: 179 * ms},
-		reason:  "with quicker polls, ten saturated permits grant less",
-	},
-	{
-		release: "0efede42", load: "expirable,30,no-channels,1workers-10ms,10permits,Wait100ms", group: guestCalls,
-		figures: figures{served: 90, grants: 23, wait: 76 * ms},
-		reason:  "ten saturated permits grant less, so their queue takes longer",
-	},
-}
+var prices = priceList{}
 
 // find returns the price that applies to a group in a comparison with a release, or nil.
 func (list priceList) find(release string, l load, of group) *price {
