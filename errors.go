@@ -41,8 +41,8 @@ var ErrReleased = errs.ErrReleased
 var ErrNotHeld = errs.ErrNotHeld
 
 // ErrUnavailable means that Redis didn't reply, or replied with a temporary error such as LOADING, READONLY or
-// CLUSTERDOWN. The error wraps the cause. Try the URL with redis-cli, and under Sentinel check the spelling of the
-// master name.
+// CLUSTERDOWN, or that a proxy in front of Redis reported an outage. The error wraps the cause. Try the URL with
+// redis-cli, and under Sentinel check the spelling of the master name.
 //
 // Calls work again when Redis does. Meanwhile Lock keeps retrying, and holds that can't be renewed are lost when their
 // leases expire.
@@ -79,7 +79,8 @@ var ErrReleaseFailed = errs.ErrReleaseFailed
 //     [ErrUnavailable]. Once a script has succeeded, the client takes a reply from a replica as a sign of a failover,
 //     and retries.
 //   - A master name that no sentinel knows. While any sentinel is unreachable, the error is ErrUnavailable instead.
-//   - An error from a proxy, if that error has persisted for several seconds.
+//   - An unknown error from a proxy, if that error has persisted for several seconds. The replies with which common
+//     proxies report an outage give ErrUnavailable.
 //
 // Election.Run, Group.Serve, schedule.Run and the Watch methods return ErrDenied only if Redis rejects them from the
 // start. If Redis begins to reject them later, they keep retrying, because causes such as a password rotation are

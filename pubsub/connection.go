@@ -202,7 +202,9 @@ func (l *link) receive(msg any, replyErr error) (rejected string) {
 	defer l.hub.mu.Unlock()
 	l.conn.markAlive(time.Now())
 	if replyErr != nil && !transport.Unsupported(replyErr, "ping") { // a denied ping is as good as a pong
-		return l.handleRejectionLocked(script.Temporary(transport.WrapError(replyErr)))
+		// After a proxy has reported an outage, Redis may be back long before the next SUBSCRIBE, so the waiters must poll.
+		err := transport.WrapError(replyErr)
+		return l.handleRejectionLocked(script.Temporary(err) && !errors.Is(err, script.ErrUpstream))
 	}
 	switch m := msg.(type) {
 	case *redis.Subscription:

@@ -140,7 +140,7 @@ type topic struct {
 	confirmed bool
 	// alone is set after a SUBSCRIBE with several channels was rejected. This channel then gets its own command.
 	alone bool
-	// isRefused is set from a rejection that won't pass by itself until the next confirmation.
+	// isRefused is set from a rejection that won't pass by itself, or a proxy's report of an outage, until the next confirmation.
 	isRefused bool
 	// retryAt is the earliest time for another SUBSCRIBE after a rejection.
 	retryAt time.Time

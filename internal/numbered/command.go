@@ -72,7 +72,7 @@ func (q *queue) send(turn *throttle.Turn, ops []*pendingOp, batches []Batch) boo
 			c.fail(reply.Err)
 			return true
 		case !script.Temporary(reply.Err) && passed(c.sentAt, q.client.cfg.Timeout):
-			// An unrecognized error, such as a proxy's, may never go away. Treat the callers as canceled.
+			// An unrecognized error, such as that of a misconfigured proxy, may never go away. Treat the callers as canceled.
 			for _, p := range ops {
 				q.cancel(p)
 			}

@@ -74,7 +74,7 @@ type Reply struct {
 	// IsRejected reports that the server rejected the last attempt, and would reject a retry too.
 	IsRejected bool
 	// MayBeKeySpecific reports that a call on several keys may have failed because of only one of them, such as a key that
-	// the ACL denies or one in a migrating slot.
+	// the ACL denies, one in a migrating slot, or one whose server a sharding proxy has lost.
 	MayBeKeySpecific bool
 	// LeftAt is when the command left the client's queue. It is zero if it never entered that queue.
 	LeftAt time.Time

@@ -18,6 +18,9 @@ var (
 	ErrWrongType = errors.New("the key holds another type")
 	// ErrMisconfigured means that a reply would be temporary, but that retries won't change it for this client.
 	ErrMisconfigured = errors.New("the client's settings don't fit the server")
+	// ErrUpstream means that a proxy or service has replied that it can't serve the command now. The error also matches
+	// ErrUnavailable, and the command may have run.
+	ErrUpstream = errors.New("a proxy or service reports an outage")
 	// ErrTransportClosed means that somebody has closed the go-redis client.
 	ErrTransportClosed = fmt.Errorf("%w: the underlying go-redis client was closed", errs.ErrClosed)
 )

@@ -191,6 +191,8 @@ func wrapError(err error) error {
 		return fmt.Errorf("%w: %w (unless a failover is in progress, use the address of the primary)", errs.ErrUnavailable, err)
 	case replyText(err) == "" && !isTLSFailure(err), hasReplyPrefix(err, temporaryPrefixes...):
 		return fmt.Errorf("%w: %w", errs.ErrUnavailable, err)
+	case isUpstreamOutage(err):
+		return fmt.Errorf("%w: %w: %w", errs.ErrUnavailable, script.ErrUpstream, err)
 	case hasReplyPrefix(err, "WRONGTYPE"):
 		return fmt.Errorf("%w: %w", script.ErrWrongType, err)
 	}
@@ -207,6 +209,8 @@ func wrapError(err error) error {
 
 // mayBeKeySpecific returns script.Reply.MayBeKeySpecific for an error.
 func mayBeKeySpecific(err error) bool {
-	permanent := replyText(err) != "" && !hasReplyPrefix(err, temporaryPrefixes...)
-	return permanent || hasReplyPrefix(err, "TRYAGAIN")
+	if hasReplyPrefix(err, temporaryPrefixes...) {
+		return hasReplyPrefix(err, "TRYAGAIN")
+	}
+	return replyText(err) != "" // a denial, or one of upstreamPrefixes
 }

@@ -61,8 +61,19 @@ func TestErrorsAreClassifiedAndWrapped(t *testing.T) {
 		{reply("ERR Unknown subcommand or wrong number of arguments for 'SHARDNUMSUB'"), rejected, errs.ErrDenied},
 		{reply("ERR value is not an integer or out of range script: 3cd6, on @user_script:56."), rejected, errs.ErrDenied},
 		{reply(six + "ERR value is not an integer or out of range"), rejected, errs.ErrDenied},
-		{reply("upstream failure"), maybeRan, errs.ErrDenied}, // of a proxy
-		{reply("ERR Connection timed out"), maybeRan, errs.ErrDenied},
+		{reply("upstream failure"), maybeRan, errs.ErrUnavailable}, // of a proxy
+		{reply("no upstream host"), maybeRan, errs.ErrUnavailable},
+		{reply("finished with 2 error(s)"), maybeRan, errs.ErrUnavailable},
+		{reply("ERR server connection close"), maybeRan, errs.ErrUnavailable},
+		{reply("ERR Connection timed out"), maybeRan, errs.ErrUnavailable},
+		{reply("ERR redis temporary failure"), maybeRan, errs.ErrUnavailable},
+		{reply("ERR max concurrent connections exceeded"), maybeRan, errs.ErrUnavailable},
+		{reply("ERR auth permission deny"), maybeRan, errs.ErrDenied}, // a mistake in the set-up of a proxy or service
+		{reply("ERR illegal address"), maybeRan, errs.ErrDenied},
+		{reply("ERR client ip is not in whitelist"), maybeRan, errs.ErrDenied},
+		{reply("ERR command eval not support for normal user"), maybeRan, errs.ErrDenied},
+		{reply("ERR This instance has Lua scripting support disabled"), maybeRan, errs.ErrDenied},
+		{reply("ERR max requests limit exceeded"), maybeRan, errs.ErrDenied},
 		{redis.ErrClosed, rejected, errs.ErrClosed},
 		{redis.ErrPoolTimeout, retryable, errs.ErrUnavailable},
 		{&net.OpError{Op: "dial", Err: errors.New("connection refused")}, retryable, errs.ErrUnavailable},

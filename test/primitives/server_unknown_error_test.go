@@ -14,7 +14,7 @@ import (
 // lost.
 func TestUnknownErrorReplyLosesNothing(t *testing.T) {
 	t.Parallel()
-	const text = "upstream failure"
+	const text = "ERR internal error"
 	for what, do := range map[string]faultproxy.Action{
 		"has run": faultproxy.Misreport(text),
 		"has not": faultproxy.Refusal(text),

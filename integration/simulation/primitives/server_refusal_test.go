@@ -111,7 +111,7 @@ func TestPersistentUnknownErrorFailsTheCall(t *testing.T) {
 		c := s.party()
 		permits := c.Semaphore("permits")
 		require.NoError(s, bubble.ErrOf(permits.TrySetPermits(s.Ctx, 3)))
-		failure := c.proxy.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.Misreport("upstream failure")})
+		failure := c.proxy.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.Misreport("ERR internal error")})
 		for _, call := range []func() error{
 			func() error { return permits.TryAcquire(s.Ctx, 2) },
 			func() error { return bubble.ErrOf(c.Lock("lock").TryLock(s.Ctx)) },
@@ -121,7 +121,7 @@ func TestPersistentUnknownErrorFailsTheCall(t *testing.T) {
 			err := call()
 			require.LessOrEqual(s, time.Since(start), commandTimeout+script.MaxBackoff)
 			require.ErrorIs(s, err, holdfast.ErrDenied)
-			require.ErrorContains(s, err, "upstream failure")
+			require.ErrorContains(s, err, "ERR internal error")
 			for _, other := range []error{holdfast.ErrNotAcquired, holdfast.ErrUnavailable, holdfast.ErrUncertain, context.DeadlineExceeded} {
 				require.NotErrorIs(s, err, other)
 			}
