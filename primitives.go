@@ -46,9 +46,9 @@ func (c *Client) FencedLock(name string, opts ...rlock.LockOption) *rlock.Fenced
 // Its waiters poll with the backoff b instead of using pub/sub. A nil b means the zero
 // [rlock.ExponentialBackoff], which starts at 1 ms and doubles up to 128 ms.
 //
-// Use a spin lock only if SUBSCRIBE closes the connection, or if SUBSCRIBE is unsupported although PUBLISH works. Some
-// proxies behave that way. In all other cases use [Client.Lock], because the waiters of a spin lock can starve.
-// Client.Lock serves its waiters in turn even if the ACL denies the pub/sub channels.
+// Use a spin lock only if SUBSCRIBE closes the connection, as it does with some proxies. In all other cases use
+// [Client.Lock], because the waiters of a spin lock can starve. Client.Lock serves its waiters in turn even if the
+// server has no SUBSCRIBE, or the ACL denies the pub/sub channels.
 func (c *Client) SpinLock(name string, b rlock.Backoff, opts ...rlock.LockOption) *rlock.SpinLock {
 	return rlock.NewSpinLock(c.services, name, b, opts...)
 }

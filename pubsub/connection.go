@@ -30,6 +30,9 @@ const (
 	idleAfter = 30 * time.Second
 	// rejectedBackoff is the delay before a rejected SUBSCRIBE is retried.
 	rejectedBackoff = 5 * time.Second
+	// maxAbandoned is after how many abandoned channels a connection is replaced. go-redis remembers a rejected channel until
+	// it sends UNSUBSCRIBE, which the server may reject too.
+	maxAbandoned = 10_000
 )
 
 // The reasons for which a link ends its connection.
@@ -37,6 +40,7 @@ var (
 	errDead  = errors.New("pub/sub connection is unresponsive")
 	errIdle  = errors.New("no channels")
 	errMoved = errors.New("the server may no longer be the master")
+	errFull  = errors.New("too many abandoned channels")
 )
 
 // connection is the state of a link's current connection.
@@ -51,6 +55,7 @@ type connection struct {
 	needsProbe bool      // since lastRead
 	moved      bool      // a failover is suspected, so the link must reconnect
 	healthy    bool      // it has confirmed a subscription
+	abandoned  int       // the channels that were rejected, and then lost their last waiter
 
 	// The commands in flight all have the same verb.
 	verb        string
@@ -112,7 +117,10 @@ func (l *link) next(now time.Time) (verb string, commands [][]string, sleep time
 		return "", nil, sleep, nil // channels added in the meantime share the next command
 	}
 
-	l.dropUnusedLocked()
+	c.abandoned += l.dropUnusedLocked()
+	if c.abandoned >= maxAbandoned {
+		return "", nil, 0, errFull
+	}
 	if len(l.topics) == 0 && due(l.lastDrop.Add(l.hub.idleTimeout)) {
 		return "", nil, 0, errIdle
 	}
@@ -201,7 +209,7 @@ func (l *link) receive(msg any, replyErr error) (rejected string) {
 	l.hub.mu.Lock()
 	defer l.hub.mu.Unlock()
 	l.conn.markAlive(time.Now())
-	if replyErr != nil && !transport.Unsupported(replyErr, "ping") { // a denied ping is as good as a pong
+	if replyErr != nil && !transport.IsRefusedPing(replyErr) { // a refused ping is as good as a pong
 		// After a proxy has reported an outage, Redis may be back long before the next SUBSCRIBE, so the waiters must poll.
 		err := transport.WrapError(replyErr)
 		return l.handleRejectionLocked(script.Temporary(err) && !errors.Is(err, script.ErrUpstream))

@@ -132,3 +132,29 @@ func TestRejectionAppliesToOldestPendingCommand(t *testing.T) {
 	_, none, _, _ = l.next(time.Now())
 	require.Empty(t, none, "it is retried later")
 }
+
+// go-redis remembers the rejected channels of a connection, and a client may wait for a new name in every request.
+func TestRejectedChannelsDontAccumulate(t *testing.T) {
+	t.Parallel()
+	b := newFixture(t, redistest.Start(t, "--rename-command", "SUBSCRIBE", ""), nil)
+	awaitRefusal := func(s *Subscription) (c *connection) {
+		redistest.Eventually(t, func() bool {
+			b.mu.Lock()
+			defer b.mu.Unlock()
+			c = b.plain.conn
+			return s.topic.isRefused
+		}, "the channel wasn't refused")
+		return c
+	}
+	stays := b.Subscribe("stays")
+	first := awaitRefusal(stays)
+	subs := make([]*Subscription, maxAbandoned)
+	for i := range subs {
+		subs[i] = b.Subscribe(b.channel(i))
+	}
+	for _, s := range subs {
+		awaitRefusal(s)
+		s.Close()
+	}
+	redistest.Eventually(t, func() bool { return awaitRefusal(stays) != first }, "the connection wasn't replaced")
+}

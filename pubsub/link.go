@@ -124,14 +124,19 @@ func (l *link) dropLocked(t *topic) {
 	l.lastDrop = time.Now()
 }
 
-// dropUnusedLocked removes the topics that have no waiters and aren't subscribed. No SUBSCRIBE may be in flight.
-func (l *link) dropUnusedLocked() {
+// dropUnusedLocked removes the topics that have no waiters and aren't subscribed. It returns how many of them the server
+// had rejected. No SUBSCRIBE may be in flight.
+func (l *link) dropUnusedLocked() (rejected int) {
 	for _, t := range l.unsettled {
 		if len(t.subs) == 0 && !t.confirmed {
+			if t.isRefused || t.alone {
+				rejected++
+			}
 			t.setRefusedLocked(false)
 			l.dropLocked(t)
 		}
 	}
+	return rejected
 }
 
 // reconnectLoop keeps a connection as long as there are channels.
@@ -143,7 +148,7 @@ func (l *link) reconnectLoop() {
 			backoff = minReconnect
 		}
 		switch {
-		case errors.Is(err, errIdle), l.hub.tasks.Context().Err() != nil:
+		case errors.Is(err, errIdle), errors.Is(err, errFull), l.hub.tasks.Context().Err() != nil:
 			continue
 		case errors.Is(err, errMoved):
 			l.hub.log.Info("holdfast: pub/sub is reconnecting after a possible failover", "cause", transport.Redact(err))

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -39,6 +40,12 @@ func Unsupported(err error, name string) bool {
 	return hasAnyOf(text, "unknown command", "unknown subcommand", "wrong number of arguments", "unsupported", "not supported",
 		"not allowed", "disabled")
 }
+
+// namesPing matches the ways in which servers name PING in a refusal. The name of a channel may contain that word too.
+var namesPing = regexp.MustCompile("(?i)command ['`]ping['`]|['`]ping['`] command|^ERR ping ")
+
+// IsRefusedPing reports whether err is the refusal of PING, and not that of another command on the same connection.
+func IsRefusedPing(err error) bool { return namesPing.MatchString(RedactText(replyText(err))) }
 
 // refusedError adds a command's name to an error reply. Proxies and managed services often omit it.
 type refusedError struct {

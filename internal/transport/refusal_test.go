@@ -31,6 +31,21 @@ func TestUnsupported(t *testing.T) {
 	}
 }
 
+func TestOnlyAReplyThatNamesPingBelongsToIt(t *testing.T) {
+	for text, want := range map[string]bool{
+		"NOPERM this user has no permissions to run the 'ping' command or its subcommand": true,
+		"NOPERM User u has no permissions to run the 'ping' command":                      true,
+		"ERR unknown command `ping`, with args beginning with: ":                          true,
+		"ERR unknown command 'PING'":                                                      true,
+		"ERR PING is disabled":                                                            true,
+		"ERR unknown command":                                                             false,
+		"ERR unknown command 'subscribe', with args beginning with: 'ping' command":       false,
+		"NOPERM User ping has no permissions to access the 'ping' channel":                false,
+	} {
+		require.Equal(t, want, IsRefusedPing(reply(text)), text)
+	}
+}
+
 // A refusal in an unknown wording turns sharding off only if scripts succeed in between.
 func TestProbeRefusedInAnUnknownWording(t *testing.T) {
 	r, refusal := &Transport{}, reply("ERR no")

@@ -101,6 +101,27 @@ func TestWaiterWithoutChannelsIsLateByAnEighthOfItsWait(t *testing.T) {
 	}
 }
 
+// The channel's name, which some of the replies echo, has "ping" in it.
+func TestWaiterPollsHoweverSubscribeIsRefused(t *testing.T) {
+	playEach(t, 1, map[string]string{
+		"Envoy":     "ERR unknown command 'subscribe', with args beginning with: redisson_lock__channel:{shipping}",
+		"Redis":     "ERR unknown command 'subscribe', with args beginning with: 'ping' command",
+		"Garnet":    "ERR unknown command",
+		"disabled":  "ERR SUBSCRIBE is disabled",
+		"Dragonfly": "ERR SUBSCRIBE is not supported in cluster mode yet",
+		"Camellia":  "ERR command 'subscribe' not support",
+		"outage":    "ERR no server connection avaliable", //nolint:misspell // Predixy's spelling
+	}, func(s scene, reply string) {
+		c := s.party()
+		c.proxy.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe"), Do: faultproxy.Refusal(reply)})
+		call := blockingCalls["plain"]
+		require.Less(s, call.lateness(s, s.Connect(), c.Client, 500*time.Millisecond), 100*time.Millisecond)
+		require.Equal(s, 1, c.logged("SUBSCRIBE was refused"))
+		call.lateness(s, s.Connect(), c.Client, 20*time.Second)
+		require.Zero(s, c.logged("connection lost"))
+	})
+}
+
 // scriptsOfAWait returns how many scripts a client sends while it waits for a minute.
 func scriptsOfAWait(s scene, call blockingCall, prepare func(*faultproxy.Proxy)) int {
 	prefix := holdfast.WithPrefix(fmt.Sprint(time.Now().UnixNano(), ":")) // of this wait alone
