@@ -73,7 +73,7 @@ func blame(err error) Check {
 		}
 	}
 	switch {
-	case containsAny(text, "NOPERM", "The user executing the script can't", "ACL failure in script"):
+	case transport.IsACLFailure(err):
 		return fail(Rights, "grant the command that the error names (docs/acl.md lists those for Lock, clusters, replicas and databases); if a key was denied, use the user's key prefix (--prefix, WithPrefix)")
 	case containsAny(strings.ToLower(text), "unknown command 'wait'", "unknown command `wait`"):
 		return fail(Replicas, "omit WithReplicas, which needs the command WAIT, or enable that command on the server or proxy")

@@ -22,10 +22,14 @@ func (c checkup) checkPersistence(ctx context.Context, node redis.UniversalClien
 		return advised(Persistence, "the append-only file is off, so a restart can lose "+atRisk, "set appendonly yes"+orWaitItOut)
 	}
 	// INFO doesn't report these settings. If CONFIG is refused, as is common, the result says that they are unknown.
-	config, _ := query(ctx, c, func(ctx context.Context) (map[string]string, error) {
+	config, err := query(ctx, c, func(ctx context.Context) (map[string]string, error) {
 		return transport.Send(ctx, node, func(to redis.Cmdable) *redis.MapStringStringCmd { return to.ConfigGet(ctx, "*appendfsync*") }).Result()
 	})
-	return judgeFsync(config["appendfsync"], config["no-appendfsync-on-rewrite"] == "yes")
+	check := judgeFsync(config["appendfsync"], config["no-appendfsync-on-rewrite"] == "yes")
+	if transport.LacksPermission(err, "config") {
+		check.Advice = "allow this user CONFIG GET, or " + check.Advice
+	}
+	return check
 }
 
 // judgeFsync judges a server whose append-only file is on. policy is "" if it is unknown.
@@ -43,6 +47,6 @@ func judgeFsync(policy string, offDuringRewrite bool) Check {
 		return passed(Persistence, "the append-only file is on; with appendfsync everysec, a crash can lose the "+atRisk+" of the last 2 s")
 	}
 	check := passed(Persistence, "the append-only file is on; appendfsync is unknown, and unless it is always, a crash can lose recent "+atRisk)
-	check.Advice = "allow this user CONFIG GET, or check it with CONFIG GET appendfsync"
+	check.Advice = "check it with CONFIG GET appendfsync"
 	return check
 }

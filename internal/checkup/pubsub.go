@@ -16,6 +16,9 @@ import (
 // errUncounted means that the message arrived, although the reply to PUBLISH was 0.
 var errUncounted = errors.New("PUBLISH counted no subscriber")
 
+// errMayNotPublish means that Redis has rejected PUBLISH in a script.
+var errMayNotPublish = fmt.Errorf("%w: this user may not", errs.ErrDenied)
+
 // checkPubSub checks that the release of a lock at key would wake a waiter. A failure is only a warning, because
 // waiters then poll.
 func (c checkup) checkPubSub(ctx context.Context, key string) Check {
@@ -38,7 +41,7 @@ func (c checkup) checkPubSub(ctx context.Context, key string) Check {
 	case errors.Is(err, errUncounted):
 		return advised(PubSub, "a notification arrived, but PUBLISH counted no subscriber; waiting clients are taken for dead, so each release wakes them all",
 			"connect without the proxy, or keep the number of clients that wait for one name small")
-	case errors.Is(err, errs.ErrDenied):
+	case errors.Is(err, errMayNotPublish), transport.IsACLFailure(err):
 		return problem(PubSub, Warning, fmt.Errorf("%w: %w", errs.ErrNoPubSub, err),
 			"grant the channels and pub/sub commands that docs/acl.md lists")
 	case err != nil:
@@ -62,7 +65,7 @@ func (c checkup) notifySelf(ctx context.Context, key string, sharded bool) error
 	publish := func() error {
 		reply := c.do(ctx, script.NewCall(publishScript, []string{key}, channel))
 		if subscribers = reply.Int(); reply.Err == nil && subscribers < 0 {
-			return fmt.Errorf("%w: this user may not %s on %s", errs.ErrDenied, publishCommand, channel)
+			return fmt.Errorf("%w %s on %s", errMayNotPublish, publishCommand, channel)
 		}
 		return reply.Err
 	}
@@ -73,8 +76,10 @@ func (c checkup) notifySelf(ctx context.Context, key string, sharded bool) error
 	defer context.AfterFunc(ctx, closePubSub)()
 
 	_, subscribeErr := ps.Receive(ctx)
-	if err := publish(); err != nil {
-		return err
+	if subscribeErr == nil || transport.IsACLFailure(subscribeErr) { // a server without SUBSCRIBE may lack PUBLISH too
+		if err := publish(); err != nil {
+			return err
+		}
 	}
 	if subscribeErr != nil {
 		return fmt.Errorf("subscribe to %s: %w", channel, transport.WrapError(subscribeErr))

@@ -19,7 +19,7 @@ import (
 type server struct {
 	info    map[string]string // the fields of INFO
 	infoErr error             // why info is empty
-	hello   map[string]string // the fields of HELLO, if INFO doesn't tell the mode
+	hello   map[string]string // the fields of HELLO, if INFO doesn't tell the mode or suggests a lone node
 }
 
 // describe asks a server about itself. Locks need neither command, so their errors fail no check.
@@ -28,7 +28,8 @@ func (c checkup) describe(ctx context.Context, node redis.UniversalClient) serve
 		return transport.Send(ctx, node, func(to redis.Cmdable) *redis.StringCmd { return to.Info(ctx) }).Result()
 	})
 	srv := server{info: parseInfo(text), infoErr: err}
-	if srv.mode() == "" { // every ACL user may send HELLO
+	seemsLoneNode := srv.mode() == "cluster" && !c.svc.Runner.IsCluster
+	if srv.mode() == "" || seemsLoneNode { // every ACL user may send HELLO
 		srv.hello, _ = query(ctx, c, func(ctx context.Context) (map[string]string, error) {
 			reply, err := transport.SendArgs(ctx, node, "hello").Result()
 			return transport.ParseHello(reply), err
@@ -60,6 +61,8 @@ func (s server) unknown(name Name, byHand string) Check {
 	check := Check{Name: name, Status: Skipped, Detail: "INFO doesn't report it", Advice: "check it with " + byHand}
 	if s.infoErr != nil {
 		check.Detail = "INFO failed: " + strings.TrimPrefix(s.infoErr.Error(), "holdfast: ")
+	}
+	if transport.LacksPermission(s.infoErr, "info") {
 		check.Advice = "allow this user INFO, or " + check.Advice
 	}
 	return check

@@ -171,14 +171,14 @@ func (c checkup) checkTopology(ctx context.Context, srv server) Check {
 	case c.svc.Runner.IsCluster:
 		return passed(Topology, "a cluster; every primary that can get a lock was checked")
 	case srv.mode() == "cluster":
-		return c.checkLoneNode(ctx)
+		return c.checkLoneNode(ctx, srv)
 	}
 	return passed(Topology, "one primary")
 }
 
 // checkLoneNode checks a cluster node for a client that doesn't follow redirections. Locks work only if the node
 // serves every slot that the client's names can reach.
-func (c checkup) checkLoneNode(ctx context.Context) Check {
+func (c checkup) checkLoneNode(ctx context.Context, srv server) Check {
 	l, _ := c.readLayout(ctx)
 	probes, err := l.cover(c.svc.Key)
 	if err != nil {
@@ -198,6 +198,9 @@ func (c checkup) checkLoneNode(ctx context.Context) Check {
 		if reply.Err != nil {
 			return blame(cmp.Or(c.wrongClient(reply.Err), reply.Err))
 		}
+	}
+	if srv.hello["mode"] == "standalone" { // Envoy's INFO says cluster, whatever is behind it
+		return passed(Topology, "one address that serves all of this client's keys")
 	}
 	return advised(Topology, "a cluster node that serves all of this client's slots, until one of them moves", useClusterClient)
 }

@@ -10,10 +10,16 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// isACLFailure reports whether the user lacks a permission. The wording differs outside a script, inside one up to
+// IsACLFailure reports whether the user lacks a permission. The wording differs outside a script, inside one up to
 // Redis 7.0, and inside one in later versions.
-func isACLFailure(err error) bool {
+func IsACLFailure(err error) bool {
 	return IsReply(err) && hasAnyOf(err.Error(), "NOPERM", "The user executing the script can't", "ACL failure in script")
+}
+
+// LacksPermission reports whether the ACL has denied the named command, and not one that go-redis has sent before it, such
+// as SELECT or CLUSTER SLOTS. name is in lower case, without a subcommand.
+func LacksPermission(err error, name string) bool {
+	return IsACLFailure(err) && strings.Contains(strings.ToLower(replyText(err)), "'"+name)
 }
 
 // mayConcernCommand reports whether err may be the refusal of one particular command, as opposed to a reply about
@@ -33,10 +39,10 @@ func Unsupported(err error, name string) bool {
 	if !mayConcernCommand(err) {
 		return false
 	}
-	text := strings.ToLower(replyText(err))
-	if isACLFailure(err) { // go-redis may have been denied another command first, such as CLUSTER SLOTS
-		return strings.Contains(text, "'"+name)
+	if IsACLFailure(err) {
+		return LacksPermission(err, name)
 	}
+	text := strings.ToLower(replyText(err))
 	return hasAnyOf(text, "unknown command", "unknown subcommand", "wrong number of arguments", "unsupported", "not supported",
 		"not allowed", "disabled")
 }
@@ -83,7 +89,7 @@ func explain(c *script.Call, err error) error {
 			}
 		}
 	}
-	if isACLFailure(err) && strings.Contains(text, "key") {
+	if IsACLFailure(err) && strings.Contains(text, "key") {
 		details = append(details, "the keys are "+errs.QuoteAll(c.Keys))
 	}
 	if len(details) == 1 {
