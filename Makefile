@@ -12,7 +12,7 @@ help: ## show this list
 test: ## run the product's tests (installs redis-server if possible)
 	@scripts/test.sh
 
-verify: ## run every check; PART="lint faults" selects parts, and LONG=1 their long forms; see scripts/verify.sh
+verify: ## run every check but envoy; PART="lint faults" selects parts, and LONG=1 their long forms; see scripts/verify.sh
 	@scripts/verify.sh $(PART)
 
 compat: ## check compatibility with earlier releases: API, flags, JSON, stored data, mixed versions

@@ -23,6 +23,6 @@
 // # Failures
 //
 // Only the server's clock matters. If it is set back, the current window lasts that much longer. A retried Allow can be
-// charged twice, and a duplicate of Pause can lengthen the pause. Acquire, Settle and Reset take effect at most once.
-// If Redis loses the key, usage starts at zero.
+// charged more than once, and a duplicate of Pause can lengthen the pause. Acquire, Settle and Reset take effect at most
+// once. If Redis loses the key, usage starts at zero.
 package rquota

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs every check, or the named parts. Each part installs what it needs, with micromamba and with apt-get as root.
+# Runs every check but envoy, or the named parts. The others install what they need, with micromamba and with apt-get as root.
 # CONTRIBUTING.md describes the parts, with their times.
 #
 #   scripts/verify.sh [part…]
@@ -20,6 +20,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 parts=(lint test failovers topologies integration redisson compat install newest examples
   histories race liveness load compare faults outages incidents containers chaos soak stack bench)
+named_parts=(envoy) # these need a program that no script installs, so they run only if they are named
 
 part_lint() { step "lint" scripts/lint.sh; }
 
@@ -41,10 +42,12 @@ part_topologies() {
   step "topologies on Valkey 9" env HOLDFAST_REDIS_SERVER="$valkey9" HOLDFAST_EVERYWHERE=1 PKGS=./integration/topologies scripts/test.sh
 }
 
+part_envoy() { step "envoy" env PKGS=./integration/envoy scripts/test.sh -tags verify -parallel 8; }
+
 # Every package of the module that has no part of its own.
 part_integration() {
   local packages
-  packages=$(go list ./integration/... | grep -vE '/integration/(simulation|failovers|topologies|redisson|outages|containers)' | tr '\n' ' ')
+  packages=$(go list ./integration/... | grep -vE '/integration/(simulation|failovers|topologies|redisson|outages|containers|envoy)' | tr '\n' ' ')
   step "integration" env PKGS="$packages ./test/bench/peers" scripts/test.sh
 }
 
@@ -164,7 +167,7 @@ fi
 [ $# -gt 0 ] || set -- "${parts[@]}"
 for part; do
   if ! declare -F "part_$part" >/dev/null; then
-    echo "no part is called '$part'. The parts are: ${parts[*]}" >&2
+    echo "no part is called '$part'. The parts are: ${parts[*]} ${named_parts[*]}" >&2
     exit 2
   fi
 done

@@ -43,12 +43,12 @@ func StartProgram(tb testing.TB, bin string, args func(dir string, port int) []s
 }
 
 // awaitReply blocks until something responds at addr, p exits, or the start times out. Unlike awaitReady, it
-// accepts any process ID, because a proxy passes on that of its server.
+// ignores the process ID, because a proxy passes on that of its server, or omits it.
 func awaitReply(p *process, addr string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
 	return Retry(ctx, func() error {
-		_, err := probe(&redis.Options{Addr: addr})
+		_, err := readInfo(&redis.Options{Addr: addr}, "redis_version")
 		if !p.running() {
 			cancel()
 			return errors.Join(errExited, err)

@@ -44,16 +44,25 @@ func awaitReady(p *process, o *redis.Options, deadline time.Time) error {
 	}
 }
 
-// probe pings a server and returns its process ID. It uses a raw connection, because a go-redis pool that
-// fails to connect keeps a dialing goroutine for up to a second after Close.
+// probe pings a server and returns its process ID.
 func probe(o *redis.Options) (pid int, err error) {
-	conn, err := net.DialTimeout("tcp4", o.Addr, probeTimeout)
+	id, err := readInfo(o, "process_id")
 	if err != nil {
 		return 0, err
 	}
+	return strconv.Atoi(id)
+}
+
+// readInfo pings a server and returns a field of its INFO. It uses a raw connection, because a go-redis pool that
+// fails to connect keeps a dialing goroutine for up to a second after Close.
+func readInfo(o *redis.Options, field string) (string, error) {
+	conn, err := net.DialTimeout("tcp4", o.Addr, probeTimeout)
+	if err != nil {
+		return "", err
+	}
 	defer conn.Close()
 	if err := conn.SetDeadline(time.Now().Add(probeTimeout)); err != nil {
-		return 0, err
+		return "", err
 	}
 
 	if o.TLSConfig != nil {
@@ -62,22 +71,22 @@ func probe(o *redis.Options) (pid int, err error) {
 	in := bufio.NewReader(conn)
 	if o.Password != "" {
 		if err := expectReply(conn, in, "+OK", "AUTH", o.Password); err != nil {
-			return 0, err
+			return "", err
 		}
 	}
 	if err := expectReply(conn, in, "+PONG", "PING"); err != nil {
-		return 0, err
+		return "", err
 	}
 	if err := expectReply(conn, in, "$", "INFO", "server"); err != nil {
-		return 0, err
+		return "", err
 	}
 	for {
 		line, err := in.ReadString('\n')
 		if err != nil {
-			return 0, err
+			return "", err
 		}
-		if id, ok := strings.CutPrefix(line, "process_id:"); ok {
-			return strconv.Atoi(strings.TrimSpace(id))
+		if value, ok := strings.CutPrefix(line, field+":"); ok {
+			return strings.TrimSpace(value), nil
 		}
 	}
 }
