@@ -16,6 +16,7 @@ func ExampleRateLimitConfig() {
 	defer client.Close()
 
 	limit, _ := holdfasthttp.RateLimit(client, holdfasthttp.RateLimitConfig{
+		Name:  "search", // each middleware needs its own name
 		Limit: 1, Per: time.Hour, Timeout: time.Minute,
 		Key: func(r *http.Request) string { return r.Header.Get("Authorization") },
 	})
@@ -27,8 +28,8 @@ func ExampleRateLimitConfig() {
 		fmt.Println(w.Code, w.Header().Get("RateLimit-Policy"))
 	}
 	// Output:
-	// 200 "default";q=1;w=3600
-	// 429 "default";q=1;w=3600
+	// 200 "search";q=1;w=3600
+	// 429 "search";q=1;w=3600
 }
 
 func ExampleRateLimitConfig_plans() {
@@ -41,6 +42,7 @@ func ExampleRateLimitConfig_plans() {
 	}
 	plan := "free" // stands for the plan of the authenticated account
 	limit, _ := holdfasthttp.RateLimit(client, holdfasthttp.RateLimitConfig{
+		Name:    "orders", // each middleware needs its own name
 		Key:     func(r *http.Request) string { return r.Header.Get("Authorization") },
 		Limits:  func(*http.Request) []rquota.Limit { return plans[plan] },
 		Timeout: time.Minute,

@@ -27,8 +27,9 @@ type RateLimitConfig struct {
 	Key func(*http.Request) string
 	// Name is the name of the policy in the response's header fields, and is part of the keys in Redis. Middleware with
 	// the same Name, Limit and Per shares its counts, so give each middleware its own Name unless you want that. If
-	// Limits is set, Name is used only in Redis. It has up to 64 letters, digits and any of -_. The default is
-	// "default".
+	// Limits is set, Name is used only in Redis, and middleware with the same Name shares the counts of limits with the
+	// same name. A client's second middleware with Limits and without Name logs a warning. Changing Name resets every
+	// key's usage. It has up to 64 letters, digits and any of -_. The default is "default".
 	Name string
 	// Timeout is how long the middleware waits for Redis before it treats Redis as failed. The timeout restarts whenever
 	// any request with the same key gets a reply. It excludes time in which this process is too busy to read a reply, and
@@ -67,6 +68,15 @@ const (
 
 var policyName = regexp.MustCompile(`^[\w.-]{1,64}$`)
 
+// sharedCounts is the warning for two middlewares with Limits and without Name. They share counts only if their functions
+// return the same keys, and limits with the same names, which isn't known in advance.
+var sharedCounts = core.Warning{
+	Level:   slog.LevelWarn,
+	Message: "two rate limits may share their counts",
+	Detail:  "RateLimit was called more than once with Limits and without Name, so a request to one route can change the counts of another",
+	Advice:  `give each middleware its own Name; a new name resets the customers' usage, whereas Name: "default" keeps today's counts`,
+}
+
 // RateLimit returns middleware that limits the rate of requests per key, with at most one Redis command per request. A
 // request beyond the limit gets 429 and Retry-After.
 //
@@ -93,6 +103,7 @@ var policyName = regexp.MustCompile(`^[\w.-]{1,64}$`)
 //
 // [RateLimit header fields for HTTP]: https://datatracker.ietf.org/doc/draft-ietf-httpapi-ratelimit-headers/
 func RateLimit(client *holdfast.Client, cfg RateLimitConfig) (Middleware, error) {
+	isUnnamed := cfg.Name == ""
 	cfg.Name, cfg.Timeout = cmp.Or(strings.Clone(cfg.Name), "default"), cmp.Or(cfg.Timeout, defaultRateTimeout)
 	switch {
 	case client == nil || cfg.Key == nil:
@@ -108,7 +119,11 @@ func RateLimit(client *holdfast.Client, cfg RateLimitConfig) (Middleware, error)
 	case !policyName.MatchString(cfg.Name):
 		return nil, errs.Invalid("RateLimit: Name %s must have 1 to 64 letters, digits or any of -_.", errs.Quote(cfg.Name))
 	}
-	result.ServicesOf(client).Setup.CheckUnitTo(cfg.Log, core.LimiterInterval, cfg.Per)
+	setup := &result.ServicesOf(client).Setup
+	setup.CheckUnitTo(cfg.Log, core.LimiterInterval, cfg.Per)
+	if isUnnamed && cfg.Limits != nil {
+		setup.WarnIfRepeated(cfg.Log, sharedCounts.Message, sharedCounts)
+	}
 	l := &rateLimit{
 		cfg:      cfg,
 		failures: failureLog{log: cfg.Log},

@@ -82,6 +82,39 @@ func TestInvalidLimitsAreRefusedAndLogged(t *testing.T) {
 	}
 }
 
+func TestSecondMiddlewareWithLimitsAndWithoutNameIsLogged(t *testing.T) {
+	t.Parallel()
+	const warning = `level=WARN msg="holdfast: two rate limits may share their counts"`
+	limits := func(*http.Request) []rquota.Limit { return nil }
+	var own redistest.Diary
+	var (
+		unnamed = holdfasthttp.RateLimitConfig{Key: user, Limits: limits}
+		named   = holdfasthttp.RateLimitConfig{Key: user, Limits: limits, Name: "default"}
+		window  = holdfasthttp.RateLimitConfig{Key: user, Limit: 1, Per: time.Hour}
+		logging = holdfasthttp.RateLimitConfig{Key: user, Limits: limits, Log: slog.New(slog.NewTextHandler(&own, nil))}
+	)
+	// logOf returns the log of a new client that gets a middleware for each configuration.
+	logOf := func(configs ...holdfasthttp.RateLimitConfig) string {
+		var log redistest.Diary
+		c, err := holdfast.Open(server.URL(), holdfast.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		require.NoError(t, err)
+		for _, cfg := range configs {
+			_, err := holdfasthttp.RateLimit(c, cfg)
+			require.NoError(t, err)
+		}
+		require.NoError(t, c.Close())
+		return log.String()
+	}
+
+	log := logOf(unnamed, unnamed, unnamed)
+	require.Equal(t, 1, strings.Count(log, warning), log)
+	require.Contains(t, log, "resets")
+	require.Contains(t, log, `Name: \"default\"`)
+	require.Empty(t, logOf(unnamed, named, named, window, window))
+	require.Empty(t, logOf(unnamed, logging))
+	require.Contains(t, own.String(), warning)
+}
+
 func TestLimitsWithoutRedis(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)

@@ -14,7 +14,12 @@ import (
 
 // This file has all of the shop's locking code.
 
-var plans = holdfasthttp.RateLimitConfig{Key: customer, Timeout: 3 * time.Second, Limits: func(r *http.Request) []rquota.Limit { return planOf(r).requests }}
+var plans = holdfasthttp.RateLimitConfig{
+	Name:    "api", // each middleware needs its own name
+	Key:     customer,
+	Timeout: 3 * time.Second,
+	Limits:  func(r *http.Request) []rquota.Limit { return planOf(r).requests },
+}
 
 // usage returns what the customer has used of its plan.
 func (p *pod) usage(r *http.Request) (rquota.Decision, error) {
