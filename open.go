@@ -40,7 +40,8 @@ import (
 // The maintenance notifications of go-redis are off. Closing a connection discards its unsent data, so a command whose
 // packets were lost can't run later.
 //
-// Open returns [ErrInvalid] if the URL or an option is invalid. The error never contains the password.
+// Open returns [ErrInvalid] if the URL or an option is invalid. The error never contains a password that is in its
+// proper place.
 //
 // [timeouts]: https://github.com/holdfast-go/holdfast/blob/main/docs/setup.md#timeouts
 func Open(url string, opts ...Option) (*Client, error) {

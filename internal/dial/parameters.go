@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -111,6 +112,18 @@ func (u *URL) parameters() map[string]parameter {
 	}
 }
 
+// checkedForPassword are the parameters whose values must not contain a password. Errors and doctor show the master's name,
+// the TLS files and the server's name. Other parameters, such as client_name, work with such a value.
+var checkedForPassword = []string{"master", "tls_ca_file", "tls_cert_file", "tls_key_file", "tls_server_name", "tls_verify_node_host"}
+
+// passwordParameter matches a password inside a value, whatever stands in the place of the &. After a / it is part of a path.
+var passwordParameter = regexp.MustCompile(`(?i)(^|[^/])password=`)
+
+// missingSeparatorError is the error for a password in the value of one of checkedForPassword.
+type missingSeparatorError struct{ error }
+
+func (e missingSeparatorError) Unwrap() error { return e.error }
+
 // parseQuery splits a query. Unlike url.ParseQuery it keeps the order, and its errors quote nothing.
 func parseQuery(query string) ([]setting, error) {
 	if strings.Contains(query, ";") {
@@ -131,7 +144,11 @@ func parseQuery(query string) ([]setting, error) {
 		case !hasValue:
 			return nil, invalid("has a parameter without a value: write name=value, and %%26 for an & in a value")
 		}
-		settings = append(settings, setting{cmp.Or(aliases[name], name), value, afterPassword})
+		name = cmp.Or(aliases[name], name)
+		if slices.Contains(checkedForPassword, name) && passwordParameter.MatchString(value) {
+			return nil, missingSeparatorError{invalid("has a password in the value of %s: an & is missing between the parameters", name)}
+		}
+		settings = append(settings, setting{name, value, afterPassword})
 		afterPassword = afterPassword || strings.HasSuffix(name, "password")
 	}
 	return settings, nil

@@ -2,6 +2,7 @@ package dial
 
 import (
 	"cmp"
+	"errors"
 	"net"
 	"net/netip"
 	"net/url"
@@ -82,6 +83,9 @@ func ParseURL(text string) (*URL, error) {
 	// which no error may describe, and which must not be taken for a port on localhost.
 	lateAt := strings.Contains(tail, "@")
 	err := u.setParts(authority, tail)
+	if errors.As(err, new(missingSeparatorError)) { // it explains the @
+		return nil, err
+	}
 	if lateAt && (err != nil || u.mayEndPassword(authority, tail)) {
 		return nil, invalid("can't be read, and has an @ after a / or ?: %s", escapeAdvice)
 	}
