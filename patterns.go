@@ -79,7 +79,8 @@ func GuardWith[Req, Resp any](lock func(Req) rlock.Locker, fn func(context.Conte
 //
 // Errors:
 //
-//   - The error of load.
+//   - The error of load. Combined calls share that error, unless the caller whose load failed has left. Then the next
+//     caller loads.
 //   - The error of create, or [ErrLost] if the hold ends before create returns. Only the caller whose create ran gets
 //     these errors. If create panics, only that caller gets the panic.
 //   - [ErrNotAcquired] or [ErrUnavailable] if the time set by Wait has elapsed.

@@ -44,7 +44,7 @@ func withOwnOwner(ctx context.Context) context.Context {
 func (e *ensurer[T]) attempt(ctx context.Context, loadFirst bool, seal func(), results chan<- attempt[T]) {
 	a := attempt[T]{by: e, number: e.flights.begun.Add(1)}
 	defer func() { results <- a }()
-	if loadFirst && e.loadInto(ctx, &a) {
+	if loadFirst && e.loadInto(ctx, ctx, &a) {
 		return
 	}
 	a.state, a.err = attemptCallerFailed, errGoexit // unless TryLock returns: it calls the observer
@@ -60,14 +60,14 @@ func (e *ensurer[T]) attempt(ctx context.Context, loadFirst bool, seal func(), r
 	})
 	defer func() {
 		svc := e.lock.Object().Svc
-		isAwaited := stop() && ctx.Err() == nil && !e.hasLeft.Load()
+		isAwaited := stop() && e.isLive(ctx)
 		if a.err != nil && !isAwaited && !errors.Is(a.err, context.Canceled) {
 			svc.Log.Warn("holdfast: Ensure failed after its caller had left", "name", e.lock.Name(), "cause", a.err)
 		}
 		seal()
 		svc.ReleaseOrLog(context.WithoutCancel(ctx), h)
 	}()
-	if !e.loadInto(h.Context(), &a) {
+	if !e.loadInto(h.Context(), ctx, &a) {
 		e.createInto(h.Context(), &a)
 	}
 }
@@ -99,15 +99,21 @@ func (e *ensurer[T]) recoverInto(a *attempt[T]) {
 	}
 }
 
-// loadInto calls load, and reports whether that ends the attempt.
-func (e *ensurer[T]) loadInto(ctx context.Context, a *attempt[T]) (done bool) {
+// isLive reports whether the caller, whose context is given, still waits for a result.
+func (e *ensurer[T]) isLive(caller context.Context) bool {
+	return caller.Err() == nil && !e.hasLeft.Load()
+}
+
+// loadInto calls load with ctx, and reports whether that ends the attempt. An error isn't shared if the caller has left,
+// because load may use something that has ended with the caller's request, such as a transaction.
+func (e *ensurer[T]) loadInto(ctx, caller context.Context, a *attempt[T]) (done bool) {
 	done, a.state, a.err = true, attemptCallerFailed, errGoexit // unless load returns
 	defer e.recoverInto(a)
 	a.value, done, a.err = e.load(ctx)
 	switch {
 	case a.err == nil:
 		a.state = attemptLoaded
-	case ctx.Err() != nil:
+	case ctx.Err() != nil, !e.isLive(caller):
 		a.state = attemptCallerFailed
 	default:
 		a.state = attemptLoadFailed

@@ -2,6 +2,7 @@ package primitives
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"sync"
@@ -137,6 +138,50 @@ func TestCallerThatGivesUpLeavesTheCreationRunning(t *testing.T) {
 		v, err := e.ensure(s.Ctx, other)
 		require.NoError(s, err)
 		require.Equal(s, "value 1", v)
+	})
+}
+
+// Eight callers load in the transactions of their own requests. They share an attempt, whose load under the lock fails.
+func TestErrorOfALoadIsSharedOnlyIfItsCallerIsLive(t *testing.T) {
+	type outcome struct {
+		hangsUp bool
+		errors  map[error]int
+	}
+	playEach(t, 1, map[string]outcome{
+		"left": {true, map[error]int{context.Canceled: 1, nil: 7}},
+		"live": {false, map[error]int{sql.ErrTxDone: 8}},
+	}, func(s scene, want outcome) {
+		c := s.client("p")
+		failing := cache{during: func(context.Context, *holdfast.Client, int64) error { time.Sleep(time.Second); return errFailed }}
+		s.blocked(func() (*holdfast.Hold, error) { return nil, bubble.ErrOf(failing.ensure(s.Ctx, c)) }) // it gathers the callers
+		var hasFailed atomic.Bool
+		var callers []<-chan bubble.Result
+		for range 8 {
+			request, hangUp := context.WithCancel(s.Ctx)
+			defer hangUp()
+			load := func(ctx context.Context) (string, bool, error) {
+				time.Sleep(bubble.RoundTrip)
+				if isLocked := ctx != request; !isLocked || hasFailed.Swap(true) {
+					return "", false, nil
+				}
+				if want.hangsUp {
+					hangUp()
+				}
+				return "", false, sql.ErrTxDone
+			}
+			callers = append(callers, asyncErr(func() error {
+				return bubble.ErrOf(holdfast.Ensure(request, c, "entry", load, func(context.Context) (string, error) { return "value", nil }))
+			}))
+		}
+		got := make(map[error]int)
+		for _, caller := range callers {
+			err := (<-caller).Err
+			if errors.Is(err, context.Canceled) {
+				err = context.Canceled
+			}
+			got[err]++
+		}
+		require.Equal(s, want.errors, got)
 	})
 }
 
