@@ -20,8 +20,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// isInOwnProcess reports whether the test has a process to itself. Otherwise it runs the test in a new process.
-func isInOwnProcess(t *testing.T) bool {
+// isInOwnProcess reports whether the test has a process to itself. Otherwise it runs the test in a new process, with
+// further environment variables.
+func isInOwnProcess(t *testing.T, env ...string) bool {
 	t.Helper()
 	const variable = "HOLDFAST_TEST_OWN_PROCESS"
 	if os.Getenv(variable) != "" {
@@ -29,7 +30,7 @@ func isInOwnProcess(t *testing.T) bool {
 	}
 	t.Parallel()
 	child := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")
-	child.Env = append(os.Environ(), variable+"=1")
+	child.Env = slices.Concat(os.Environ(), env, []string{variable + "=1"})
 	out, err := child.CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	require.Contains(t, string(out), "--- PASS: "+t.Name())
@@ -79,7 +80,9 @@ func TestOnlyTheHundredthUnclosedClientIsLogged(t *testing.T) {
 	}
 	rdb, lines := redis.NewClient(&redis.Options{Addr: server.Addr()}), make(logLines, 1000)
 	defer rdb.Close()
-	logged, running := holdfast.WithLogger(lines.logger()), goleak.IgnoreCurrent()
+	slog.SetDefault(lines.logger())
+	ownLines := make(logLines, 1000) // in a suite, it would belong to a test that has ended
+	logged, running := holdfast.WithLogger(ownLines.logger()), goleak.IgnoreCurrent()
 
 	var kept []*holdfast.Client
 	for range 1000 {
@@ -105,13 +108,17 @@ func TestOnlyTheHundredthUnclosedClientIsLogged(t *testing.T) {
 
 	site := createdInNextLine()
 	dropClients(t, 1, func() (*holdfast.Client, error) { return holdfast.New(rdb, logged) })
-	line := redistest.Receive(t, lines, "the warning")
+	redistest.Eventually(t, func() bool { return len(lines)+len(ownLines) > 0 }, "the warning is logged")
+	require.Empty(t, ownLines)
+	line := <-lines
+	require.NotContains(t, line, "WithLogger")
 	require.Contains(t, line, `level=WARN msg="holdfast: many clients were dropped without Close: keep each client and close it; one per process is usually enough"`)
 	require.Contains(t, line, site)
 
 	dropClients(t, 300, func() (*holdfast.Client, error) { return holdfast.New(rdb, logged) })
 	redistest.Eventually(t, func() bool { return goleak.Find(running) == nil }, "all records are delivered")
 	require.Empty(t, lines)
+	require.Empty(t, ownLines)
 	runtime.KeepAlive(kept)
 }
 
@@ -137,4 +144,14 @@ func TestUnclosedClientsAreLoggedWithoutALoggerAndKeepTheirLocks(t *testing.T) {
 	hold, err := lock.TryLock(t.Context())
 	require.NoError(t, err)
 	require.NoError(t, hold.Unlock(t.Context()))
+}
+
+// The logger leads to the test, and the test to its client. The runtime's check is fatal if a cleanup keeps such a logger.
+func TestClientThatLogsToItsTestPassesTheCheckOfFinalizers(t *testing.T) {
+	if !isInOwnProcess(t, "GODEBUG=checkfinalizers=1") {
+		return
+	}
+	c := clienttest.Open(t, server.URL(), holdfast.WithLogger(slog.New(slog.NewTextHandler(t.Output(), nil))))
+	runtime.GC()
+	require.NoError(t, c.Ping(t.Context()))
 }

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-go/holdfast/internal/hold"
-	"github.com/holdfast-go/holdfast/internal/repeat"
 )
 
 // unclosedLimit is the number of unclosed clients that suggests a client for each call.
@@ -18,25 +17,20 @@ var unclosedClients atomic.Int64
 // WatchForClose counts client as unclosed if it is garbage collected before the result is stopped. log is the logger of
 // WithLogger, or nil. An unclosed client is left running, because its locks may still be in use.
 func WatchForClose[Client any](client *Client, log *slog.Logger, site hold.CallSite) runtime.Cleanup {
-	if log != nil && log.Handler() == slog.DiscardHandler { // it would swallow the only warning
+	if log != nil && log.Handler() == slog.DiscardHandler { // the user has silenced this client
 		return runtime.Cleanup{}
 	}
-	return runtime.AddCleanup(client, unclosedClient.count, unclosedClient{log, site})
+	return runtime.AddCleanup(client, countUnclosed, site)
 }
 
-// unclosedClient has no reference to the client's Services. Their observer may lead to the client, and keep it reachable.
-// A logger that leads to its client does that too, so such a client is never counted.
-type unclosedClient struct {
-	log  *slog.Logger
-	site hold.CallSite
-}
-
-func (c unclosedClient) count() {
+// countUnclosed gets nothing of the client but its call site, and logs to slog.Default. The client's logger or observer may
+// lead back to the client and keep it reachable, or belong to a test that has ended.
+func countUnclosed(site hold.CallSite) {
 	if unclosedClients.Add(1) != unclosedLimit {
 		return
 	}
-	s := &Services{Log: c.log}
-	s.QueueLogs()
-	s.Log.WarnContext(repeat.Admitted(), "holdfast: many clients were dropped without Close: keep each client and close it; one per process is usually enough",
-		"clients", unclosedLimit, "created", c.site)
+	s := &Services{Log: slog.Default()}
+	s.QueueLogs() // so that the handler can't block other cleanups
+	s.Log.Warn("holdfast: many clients were dropped without Close: keep each client and close it; one per process is usually enough",
+		"clients", unclosedLimit, "created", site)
 }
