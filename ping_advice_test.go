@@ -68,6 +68,7 @@ func TestDiagnoseAdvisesChannelsOnlyForAMissingPermission(t *testing.T) {
 	t.Run("renamed", func(t *testing.T) {
 		requireAdvice(t, redistest.Start(t, "--rename-command", "SUBSCRIBE", "").Client(t), enable)
 		requireAdvice(t, redistest.Start(t, "--rename-command", "SUBSCRIBE", "", "--rename-command", "PUBLISH", "").Client(t), enable)
+		requireAdvice(t, redistest.Start(t, "--rename-command", "PUBLISH", "").Client(t), enable)
 	})
 	srv := redistest.Start(t)
 	for _, reply := range []string{"ERR SUBSCRIBE is disabled", "ERR SUBSCRIBE is not supported in cluster mode yet", "ERR command 'subscribe' not support"} {
@@ -88,9 +89,9 @@ func TestDiagnoseAdvisesChannelsOnlyForAMissingPermission(t *testing.T) {
 func TestDiagnoseAdvisesINFOOnlyForAMissingPermission(t *testing.T) {
 	t.Parallel()
 	node := redistest.StartCluster(t, 1).Nodes()[0]
-	got := diagnose(t, clienttest.New(t, node.Client(t, func(o *redis.Options) { o.DB = 3 })))["eviction"]
-	require.Contains(t, got.Detail, "INFO failed")
-	require.NotContains(t, got.Advice, "allow this user")
+	checks := diagnose(t, clienttest.New(t, node.Client(t, func(o *redis.Options) { o.DB = 3 })))
+	require.Equal(t, holdfast.CheckSkipped, checks["eviction"].Status)
+	require.NotContains(t, checks["eviction"].Advice, "allow this user")
 
 	setUser(t, node, "+@all", "&*", "-info")
 	require.Contains(t, diagnose(t, clienttest.New(t, node.Client(t, asUser)))["eviction"].Advice, "allow this user INFO")

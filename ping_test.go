@@ -38,7 +38,7 @@ func TestPingReportsProblems(t *testing.T) {
 
 	require.ErrorIs(t, as("", "wrong").Ping(t.Context()), holdfast.ErrDenied)
 	acl := func(rules ...any) {
-		require.NoError(t, admin.Do(t.Context(), append([]any{"acl", "setuser", "u", "reset", "on", ">p", "~*"}, rules...)...).Err())
+		require.NoError(t, admin.Do(t.Context(), append([]any{"acl", "setuser", "u", "reset", "on", ">p", "~*", "resetchannels"}, rules...)...).Err())
 	}
 	acl("+@all", "&other")
 	require.ErrorContains(t, as("u", "p").Ping(t.Context()), "may not PUBLISH")

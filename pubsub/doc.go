@@ -33,7 +33,8 @@
 //     per second while it has waiters and receives nothing. With sharded pub/sub, it checks the slot map of go-redis at
 //     the same rate, which needs no command.
 //   - SUBSCRIBE is rejected, because the ACL user lacks the channel or the server has no pub/sub. Ready stays open and
-//     waiters fall back to polling. The hub retries every few seconds.
+//     waiters fall back to polling. The hub retries every few seconds. It replaces the connection after 10,000
+//     rejected channels have lost their waiters, because go-redis remembers those channels.
 //
 // # Sharded pub/sub
 //

@@ -33,12 +33,12 @@ func TestDiagnoseAdvisesNeitherAClusterURLNorChannels(t *testing.T) {
 	requireOnlyNoPubSub(t, c.Ping(t.Context()))
 	checks, err := c.Diagnose(t.Context())
 	require.NoError(t, err)
-	advice := make(map[holdfast.CheckName]string)
+	byName := make(map[holdfast.CheckName]holdfast.Check)
 	for _, check := range checks {
-		advice[check.Name] = check.Advice
+		byName[check.Name] = check
 	}
-	require.Empty(t, advice["topology"])
-	require.Contains(t, advice["pubsub"], "support pub/sub")
+	require.Equal(t, holdfast.CheckOK, byName["topology"].Status)
+	require.Contains(t, byName["pubsub"].Advice, "support pub/sub")
 }
 
 func requireOnlyNoPubSub(t *testing.T, err error) {

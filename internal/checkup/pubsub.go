@@ -16,7 +16,7 @@ import (
 // errUncounted means that the message arrived, although the reply to PUBLISH was 0.
 var errUncounted = errors.New("PUBLISH counted no subscriber")
 
-// errMayNotPublish means that Redis has rejected PUBLISH in a script.
+// errMayNotPublish means that the ACL has denied PUBLISH in a script.
 var errMayNotPublish = fmt.Errorf("%w: this user may not", errs.ErrDenied)
 
 // checkPubSub checks that the release of a lock at key would wake a waiter. A failure is only a warning, because
@@ -64,10 +64,15 @@ func (c checkup) notifySelf(ctx context.Context, key string, sharded bool) error
 	var subscribers int64
 	publish := func() error {
 		reply := c.do(ctx, script.NewCall(publishScript, []string{key}, channel))
-		if subscribers = reply.Int(); reply.Err == nil && subscribers < 0 {
+		subscribers = reply.Int()
+		switch refusal, isRefused := reply.Val.(string); {
+		case !isRefused:
+			return reply.Err
+		case transport.IsACLText(refusal):
 			return fmt.Errorf("%w %s on %s", errMayNotPublish, publishCommand, channel)
+		default:
+			return fmt.Errorf("%w: %s on %s: %s", errs.ErrDenied, publishCommand, channel, refusal)
 		}
-		return reply.Err
 	}
 	ps := subscribe(ctx, channel)
 	// Only closing interrupts a read. Its error says nothing about notifications.

@@ -103,9 +103,7 @@ func (t *Transport) read(ctx context.Context, key string, cmd redis.Cmder) error
 			t.discardIdleConns(key, sentAt)
 			got = t.readOnce(ctx, key, cmd)
 		}
-		if got != roleHidden || !isUpstreamOutage(cmd.Err()) { // otherwise HELLO may have failed only because of the outage
-			t.recordRole(got)
-		}
+		t.recordRole(got)
 	}
 	if got == roleReplica && t.knownRole() != roleReplica {
 		return errDemoted

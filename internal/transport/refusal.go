@@ -10,10 +10,13 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// IsACLFailure reports whether the user lacks a permission. The wording differs outside a script, inside one up to
-// Redis 7.0, and inside one in later versions.
-func IsACLFailure(err error) bool {
-	return IsReply(err) && hasAnyOf(err.Error(), "NOPERM", "The user executing the script can't", "ACL failure in script")
+// IsACLFailure reports whether the user lacks a permission.
+func IsACLFailure(err error) bool { return IsReply(err) && IsACLText(err.Error()) }
+
+// IsACLText is IsACLFailure for the text of an error. The wording differs outside a script, inside one up to Redis 7.0, and
+// inside one in later versions.
+func IsACLText(text string) bool {
+	return hasAnyOf(text, "NOPERM", "The user executing the script can't", "ACL failure in script")
 }
 
 // LacksPermission reports whether the ACL has denied the named command, and not one that go-redis has sent before it, such
