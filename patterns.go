@@ -77,6 +77,11 @@ func GuardWith[Req, Resp any](lock func(Req) rlock.Locker, fn func(context.Conte
 // continues, load and create may outlive the call. They must not capture memory that is reused, such as the strings of
 // a fiber request. Likewise, ctx must not be a pooled context such as a *gin.Context.
 //
+// [Client.Shutdown] does cancel the creation. Some steps must finish once they have begun, such as rotating a token and
+// storing the new one. Inside create, give only such a step context.WithTimeout(context.WithoutCancel(ctx), d). Keep d
+// well below AtMost and the lease, or two creations can run at once. Shutdown waits for the step only for the command
+// timeout.
+//
 // Errors:
 //
 //   - The error of load. Combined calls share that error, unless the caller whose load failed has left. Then the next

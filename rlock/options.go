@@ -54,7 +54,8 @@ func Lease(d time.Duration) Option { return hold.Lease(d) }
 //
 // Use AtLeast for a scheduled job. Without it, a process that starts late can find the lock already released, and run
 // the job again. Set d above the clock skew, plus any delay in starting the job, plus the command timeout (3 s by
-// default). Keep d below the interval between runs, or the next run is skipped.
+// default). Keep d below the interval between runs, or the next run is skipped. Pass Wait(0) too, or a process waits for
+// the reservation to end and then runs the job again.
 //
 // If d is below the command timeout, a call that doesn't wait may retry early when its first attempt gets no reply. If
 // that first attempt was only delayed, and reaches Redis after the reservation has ended, it can keep the lock busy for

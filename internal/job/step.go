@@ -104,7 +104,7 @@ func (p *process) look(ctx context.Context, holder string) (*state, error) {
 		p.awaited = p.Next(r.earliest.Add(-time.Nanosecond))
 	}
 	if r.succeeded.After(now.Add(longestSleep)) {
-		p.Logger.Error("holdfast: a job has succeeded for a time in the future, and won't run before it; check the server's clock, then delete the record",
+		p.Logger.Error("holdfast: a job has succeeded for a time in the future, and won't run before it; correct the server's clock, delete the record, and then restart a process that has the job",
 			"due", r.succeeded, "record", recordKey(p.lock.Object()))
 	}
 	return s, nil

@@ -236,6 +236,7 @@ func TestRecordFromTheFutureIsLogged(t *testing.T) {
 		f.sleepUntil(2 * time.Hour)
 		require.Empty(f, f.runs)
 		require.Contains(f, f.logged(), "record="+recordKey)
+		require.Contains(f, f.logged(), "restart a process")
 	})
 }
 
