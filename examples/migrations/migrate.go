@@ -27,13 +27,6 @@ func NewMigrate(src source.Driver, driver database.Driver, client *holdfast.Clie
 	return m, nil
 }
 
-// MigrateLock returns a driver for migrate.NewWithInstance that uses the lock with the given name instead of its own.
-//
-// Deprecated: Use [NewMigrate]. A driver alone can't read LockTimeout, so this one is correct only with the default.
-func MigrateLock(driver database.Driver, client *holdfast.Client, name string) database.Driver {
-	return &lockedDriver{Driver: driver, locks: client.ByName(), name: name, timeout: new(migrate.DefaultLockTimeout)}
-}
-
 type lockedDriver struct {
 	database.Driver
 	locks   *holdfast.NamedLocks

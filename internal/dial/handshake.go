@@ -22,7 +22,8 @@ const (
 	endsWithDial slowHandshake = iota
 	// prolongsDial goes on until handshakeTimeout. go-redis keeps the connection for the next command.
 	prolongsDial
-	// outlastsDial goes on too, but the dial fails, and the next dial gets the connection; see finished.go.
+	// outlastsDial goes on too, but the dial fails, and the next dial gets the connection; see finished.go. The dial timeout is
+	// then at least 3 s.
 	outlastsDial
 )
 

@@ -11,6 +11,10 @@ import (
 // A TLS handshake costs Redis milliseconds, during which it serves nobody. Handshakes make replies slow, and slow replies
 // call for more connections, or time out and close them. After one stall, a fleet could keep Redis busy with handshakes
 // forever. So a client spreads the handshakes that it makes while Redis is slow.
+//
+// While replies are slow, a further connection usually waits up to maxGrowthDelay. If a renewal needs the connection, the client
+// waits at most half of that renewal's timeout. A client without the stall timeout opens a further connection as soon as its
+// latest commands have had no reply for deadConnTime. It does that at most once every 10 s.
 
 const (
 	// maxHandshakeBackoff is the longest pause after an attempt to connect has failed.
