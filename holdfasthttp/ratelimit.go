@@ -41,7 +41,7 @@ type RateLimitConfig struct {
 	// served without a limit, unless their key is known to be over its limit.
 	FailClosed bool
 	// Log receives the failures of Redis and the invalid results of Limits, at most one of each per second. The default is
-	// slog.Default.
+	// slog.Default. Log also receives the warnings about this configuration, which otherwise go to the client's logger.
 	Log *slog.Logger
 	// Limits returns the limits of a request's key, such as the limits of the account's plan. The request costs 1 under
 	// each limit, and the header fields list each limit under its own name. A changed limit applies to the next request,

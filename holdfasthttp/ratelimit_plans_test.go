@@ -93,7 +93,7 @@ func TestSecondMiddlewareWithLimitsAndWithoutNameIsLogged(t *testing.T) {
 		window  = holdfasthttp.RateLimitConfig{Key: user, Limit: 1, Per: time.Hour}
 		logging = holdfasthttp.RateLimitConfig{Key: user, Limits: limits, Log: slog.New(slog.NewTextHandler(&own, nil))}
 	)
-	// logOf returns the log of a new client that gets a middleware for each configuration.
+	// logOf returns the log of a new client that gets a middleware for each configuration. Records are delivered in order.
 	logOf := func(configs ...holdfasthttp.RateLimitConfig) string {
 		var log redistest.Diary
 		c, err := holdfast.Open(server.URL(), holdfast.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
@@ -102,6 +102,8 @@ func TestSecondMiddlewareWithLimitsAndWithoutNameIsLogged(t *testing.T) {
 			_, err := holdfasthttp.RateLimit(c, cfg)
 			require.NoError(t, err)
 		}
+		c.Logger().Info("end")
+		redistest.Eventually(t, func() bool { return strings.Contains(log.String(), "msg=end") }, "the records are delivered")
 		require.NoError(t, c.Close())
 		return log.String()
 	}
@@ -110,8 +112,8 @@ func TestSecondMiddlewareWithLimitsAndWithoutNameIsLogged(t *testing.T) {
 	require.Equal(t, 1, strings.Count(log, warning), log)
 	require.Contains(t, log, "resets")
 	require.Contains(t, log, `Name: \"default\"`)
-	require.Empty(t, logOf(unnamed, named, named, window, window))
-	require.Empty(t, logOf(unnamed, logging))
+	require.NotContains(t, logOf(unnamed, named, named, window, window), warning)
+	require.NotContains(t, logOf(unnamed, logging), warning)
 	require.Contains(t, own.String(), warning)
 }
 

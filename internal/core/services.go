@@ -115,7 +115,7 @@ func (s *Services) ReportsKey() (key string, err error) {
 // OnPublishDenied makes the client's waiters poll, and logs once that a script was not allowed to publish.
 func (s *Services) OnPublishDenied(key string) {
 	s.Scheduler.PublishRefused()
-	const message = "holdfast: PUBLISH is denied, so waiters fall back to polling; grant this user the lock's channels"
+	const message = "holdfast: PUBLISH is denied, so waiters fall back to polling; grant this user the lock's channels, or check that the server supports pub/sub"
 	if _, isDue := s.Repeats.Admit(message, "", repeat.Forever); isDue {
 		s.Log.WarnContext(repeat.Admitted(), message, "key", key)
 	}

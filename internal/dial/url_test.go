@@ -118,8 +118,7 @@ func TestErrorsNameTheCauseButNoSecret(t *testing.T) {
 	}
 }
 
-// Errors and doctor show the values of these parameters.
-func TestPasswordInAShownValueIsRefused(t *testing.T) {
+func TestPasswordInTheValueOfMasterOrATLSParameterIsRefused(t *testing.T) {
 	for _, name := range []string{"master", "tls_ca_file", "tls_cert_file", "tls_key_file", "tls_server_name", "tls_verify_node_host"} {
 		for _, separator := range []string{"?", ",", " ", ", ", "%26", `\u0026`, "", "?db=1?"} {
 			for _, password := range []string{"password=secret", "sentinel_password=secret", "Password%3Dsecret", "password=a@secret", "password=a&secret=b"} {

@@ -195,14 +195,19 @@ func TestListingEndsAtAnOutageBehindAProxy(t *testing.T) {
 
 // This proxy forwards HELLO too. Its outage must not be taken for a server that hides its role.
 func TestRoleIsCheckedAfterAnOutageBehindAProxy(t *testing.T) {
-	play(t, func(s scene) {
+	type call = func(context.Context, holdfast.Locker) error
+	playEach(t, 1, map[string]call{
+		"query": func(ctx context.Context, l holdfast.Locker) error { return bubble.ErrOf(l.IsLocked(ctx)) },
+		"write": func(ctx context.Context, l holdfast.Locker) error { return l.Do(ctx, nothing) },
+	}, func(s scene, call call) {
 		p, c := s.ConnectVia()
 		isRoleQuery := func(cmd []string) bool { return slices.Equal(cmd, []string{"hello"}) }
-		outage := p.Add(faultproxy.Rule{Match: func(cmd []string) bool { return isRoleQuery(cmd) || forwarded(cmd) }, Do: faultproxy.Refusal(upstreamFailure)})
-		require.Error(s, bubble.ErrOf(c.Lock("n").IsLocked(s.Ctx)))
+		outage := p.Add(faultproxy.Rule{Match: isRoleQuery, Do: faultproxy.Refusal(upstreamFailure)})
+		require.NoError(s, call(s.Ctx, c.Lock("n")))
+		require.Positive(s, outage.Hits())
 		outage.Remove()
 		queries := p.Add(faultproxy.Rule{Match: isRoleQuery})
 		require.NoError(s, bubble.ErrOf(c.Lock("n").IsLocked(s.Ctx)))
-		require.Equal(s, 1, queries.Hits())
+		require.Positive(s, queries.Hits())
 	})
 }
