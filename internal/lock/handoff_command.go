@@ -20,6 +20,8 @@ const (
 	earlyHandoffs = 3
 	// handoffRound is the time that the waiting clients share for cmdHandoff. With a whole slice for each, a round of a long
 	// queue would exceed the second for which a multi lock waits while it holds other members.
+	// It costs throughput once eight clients wait at a round trip of 2 ms, or two clients at 10 ms. Compared with whole
+	// slices, a large fleet serves up to a quarter fewer callers, or a third if a multi lock waits too.
 	handoffRound = 300 * time.Millisecond
 )
 

@@ -49,8 +49,8 @@ func (l *limitByLine) due(waits []slowWait) []slowWait {
 	})
 }
 
-// withoutBriefFailures removes the waits that have had their time for a first record, and whose failure is recent. A
-// failover during a long wait for a holder isn't the reason for that wait.
+// withoutBriefFailures removes the waits that have had their time for a first record, and whose failure has lasted for
+// less than Stuck. A failover during a long wait for a holder isn't the reason for that wait.
 func (l *limitByLine) withoutBriefFailures(waits []slowWait) []slowWait {
 	const firstRecordBy = Stuck + 3*Interval
 	now := time.Now()
@@ -72,7 +72,7 @@ func (l *limitByLine) admit(w slowWait) bool {
 }
 
 const (
-	// slowLogInterval is how often a logger gets the waits for one name.
+	// slowLogInterval is how often a logger gets the waits for one name and recordKind.
 	slowLogInterval = time.Minute
 	// maxSlowLogs is how many such records it gets within that time.
 	maxSlowLogs = 10

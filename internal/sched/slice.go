@@ -14,7 +14,8 @@ func Slice(roundTrip time.Duration) time.Duration {
 	return min(max(sliceRoundTrips*roundTrip, minSlice), maxSlice)
 }
 
-// ShortSlice replaces Slice while Redisson contends for a lock, because it releases the lock after every hold.
+// ShortSlice replaces Slice while Redisson contends for a lock, because it releases the lock after every hold. It lasts two
+// round trips, between 1 and 200 ms, and applies for a second after the client has seen Redisson hold the lock.
 func ShortSlice(roundTrip time.Duration) time.Duration {
 	return min(max(2*roundTrip, time.Millisecond), maxSlice)
 }

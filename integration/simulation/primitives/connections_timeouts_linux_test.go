@@ -17,7 +17,8 @@ import (
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 )
 
-// TestHowLongAConnectionAwaitsAReply is the table of docs/setup.md#timeouts. It needs Linux, as the stall timeout does.
+// TestHowLongAConnectionAwaitsAReply is the table of docs/setup.md#timeouts, and the rules of package timeouts. It needs
+// Linux, as the stall timeout does.
 func TestHowLongAConnectionAwaitsAReply(t *testing.T) {
 	const (
 		plain, secure = "redis://127.0.0.1:1?protocol=2", "rediss://127.0.0.1:1?protocol=2&skip_verify=true"
