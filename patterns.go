@@ -80,7 +80,7 @@ func GuardWith[Req, Resp any](lock func(Req) rlock.Locker, fn func(context.Conte
 // [Client.Shutdown] does cancel the creation. Some steps must finish once they have begun, such as rotating a token and
 // storing the new one. Inside create, give only such a step context.WithTimeout(context.WithoutCancel(ctx), d). Keep d
 // well below AtMost and the lease, or two creations can run at once. Shutdown waits for the step only for the command
-// timeout.
+// timeout, which is 3 s by default. If d is longer, wait for the step yourself before the process exits.
 //
 // Errors:
 //
