@@ -1,7 +1,6 @@
 package pubsub
 
 import (
-	"context"
 	"errors"
 	"slices"
 	"time"
@@ -9,9 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/keys"
-	"github.com/holdfast-go/holdfast/internal/repeat"
 	"github.com/holdfast-go/holdfast/internal/sched"
-	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/transport"
 )
@@ -190,29 +187,13 @@ func (l *link) read(ps *redis.PubSub) error {
 	}
 }
 
-// logRejection logs at most one lasting and one temporary rejection per rejectedBackoff. Without channels, every wait causes one.
-func (h *Hub) logRejection(channel string, err error) {
-	const message = "holdfast: waiting without notifications: SUBSCRIBE was refused"
-	ctx := repeat.Once("")
-	class := "lasting"
-	if script.Temporary(transport.WrapError(err)) { // no fault of the set-up
-		ctx = context.Background()
-		class = "temporary"
-	}
-	if _, isDue := h.repeats.Admit(message, class, rejectedBackoff); isDue {
-		h.log.WarnContext(ctx, message, "channel", channel, "cause", transport.Redact(err))
-	}
-}
-
 // receive handles a message, a confirmation, a pong or an error reply. It returns the rejected channel, if known.
 func (l *link) receive(msg any, replyErr error) (rejected string) {
 	l.hub.mu.Lock()
 	defer l.hub.mu.Unlock()
 	l.conn.markAlive(time.Now())
 	if replyErr != nil && !transport.IsRefusedPing(replyErr) { // a refused ping is as good as a pong
-		// After a proxy has reported an outage, Redis may be back long before the next SUBSCRIBE, so the waiters must poll.
-		err := transport.WrapError(replyErr)
-		return l.handleRejectionLocked(script.Temporary(err) && !errors.Is(err, script.ErrUpstream))
+		return l.handleRejectionLocked(rejectionOf(replyErr))
 	}
 	switch m := msg.(type) {
 	case *redis.Subscription:
@@ -248,34 +229,6 @@ func (l *link) handleReplyLocked(verb, channel string) {
 		}
 	}
 	l.endPendingLocked(channel)
-}
-
-// handleRejectionLocked handles an error reply, which belongs to the oldest pending SUBSCRIBE. It returns the rejected
-// channel if that command had only one. An error is temporary if, for example, this node doesn't
-// currently serve the channels.
-func (l *link) handleRejectionLocked(isTemporary bool) (rejected string) {
-	c := l.conn
-	// The server replies to commands in order, and to all channels of a command at once.
-	first := slices.IndexFunc(c.sent, func(channels []string) bool { return c.pending[channels[0]] })
-	if c.verb != l.verbs.subscribe || first < 0 {
-		return ""
-	}
-	c.sent = c.sent[first:]
-	for _, channel := range c.sent[0] {
-		switch t := l.topics[channel]; {
-		case !c.pending[channel]: // already confirmed
-		case isTemporary && l.sharded():
-			l.retryLocked(t)
-		case len(c.sent[0]) > 1:
-			t.alone = true // to find out which channel was rejected
-		default:
-			t.retryAt = time.Now().Add(rejectedBackoff)
-			t.setRefusedLocked(t.isRefused || !isTemporary)
-			rejected = channel
-		}
-		l.endPendingLocked(channel)
-	}
-	return rejected
 }
 
 // endPendingLocked records that a channel got its reply. After the last one, the next commands can be sent.

@@ -80,6 +80,18 @@ func (b *fixture) await(c <-chan struct{}, desc string) {
 	}
 }
 
+// awaitRefusal blocks until the channel of s is refused. It returns the hub's connection at that time.
+func (b *fixture) awaitRefusal(s *Subscription) (c *connection) {
+	b.t.Helper()
+	redistest.Eventually(b.t, func() bool {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		c = b.plain.conn
+		return s.topic.isRefused
+	}, "a channel wasn't refused")
+	return c
+}
+
 // caughtUp blocks until everything published so far has been dispatched. It relies on the order of the connection.
 func (b *fixture) caughtUp() {
 	b.t.Helper()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -137,24 +138,37 @@ func TestRejectionAppliesToOldestPendingCommand(t *testing.T) {
 func TestRejectedChannelsDontAccumulate(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t, redistest.Start(t, "--rename-command", "SUBSCRIBE", ""), nil)
-	awaitRefusal := func(s *Subscription) (c *connection) {
-		redistest.Eventually(t, func() bool {
-			b.mu.Lock()
-			defer b.mu.Unlock()
-			c = b.plain.conn
-			return s.topic.isRefused
-		}, "the channel wasn't refused")
-		return c
-	}
 	stays := b.Subscribe("stays")
-	first := awaitRefusal(stays)
+	first := b.awaitRefusal(stays)
 	subs := make([]*Subscription, maxAbandoned)
 	for i := range subs {
 		subs[i] = b.Subscribe(b.channel(i))
 	}
 	for _, s := range subs {
-		awaitRefusal(s)
+		b.awaitRefusal(s)
 		s.Close()
 	}
-	redistest.Eventually(t, func() bool { return awaitRefusal(stays) != first }, "the connection wasn't replaced")
+	redistest.Eventually(t, func() bool { return b.awaitRefusal(stays) != first }, "the connection wasn't replaced")
+}
+
+// Otherwise each of thousands of waiting names would send its own SUBSCRIBE every few seconds.
+func TestUnknownCommandRefusesAllItsChannels(t *testing.T) {
+	t.Parallel()
+	srv := redistest.Start(t, "--rename-command", "SUBSCRIBE", "")
+	p := faultproxy.New(t, srv.Addr())
+	b := newFixture(t, srv, p)
+	gate := make(chan struct{})
+	held := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe"), Times: 1, Do: faultproxy.HoldReply(gate)})
+	alone := p.Add(faultproxy.Rule{Match: func(cmd []string) bool { return len(cmd) == 2 && cmd[1] != "first" && cmd[0] == "subscribe" }})
+	b.Subscribe("first")
+	b.await(held.Done(), "SUBSCRIBE")
+	var subs []*Subscription
+	for i := range 10 { // all of them in the next command
+		subs = append(subs, b.Subscribe(b.channel(i)))
+	}
+	close(gate)
+	for _, s := range subs {
+		b.awaitRefusal(s)
+	}
+	require.Zero(t, alone.Hits())
 }

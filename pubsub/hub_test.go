@@ -233,11 +233,7 @@ func TestRejectedChannelsDontAffectOthers(t *testing.T) {
 	}
 	redistest.Eventually(t, func() bool { return b.log.count(refusedText) > 0 }, "no rejection was logged")
 	for _, s := range bad {
-		redistest.Eventually(t, func() bool {
-			s.hub.mu.Lock()
-			defer s.hub.mu.Unlock()
-			return s.topic.isRefused
-		}, "a channel wasn't refused")
+		b.awaitRefusal(s)
 		require.False(t, has(s.Ready()))
 	}
 	for i, s := range good {

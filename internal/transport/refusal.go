@@ -50,6 +50,9 @@ func Unsupported(err error, name string) bool {
 		"not allowed", "disabled")
 }
 
+// IsUnknownCommand reports whether err says that the server doesn't have a command, whatever its arguments are.
+func IsUnknownCommand(err error) bool { return hasReplyPrefix(err, "ERR unknown command") }
+
 // namesPing matches the ways in which servers name PING in a refusal. The name of a channel may contain that word too.
 var namesPing = regexp.MustCompile("(?i)command ['`]ping['`]|['`]ping['`] command|^ERR ping ")
 
