@@ -52,7 +52,9 @@ type connection struct {
 	needsProbe bool      // since lastRead
 	moved      bool      // a failover is suspected, so the link must reconnect
 	healthy    bool      // it has confirmed a subscription
-	abandoned  int       // the channels that were rejected, and then lost their last waiter
+
+	abandoned     int       // the channels that were rejected, and then lost their last waiter
+	sharedRetryAt time.Time // see retryTime
 
 	// The commands in flight all have the same verb.
 	verb        string

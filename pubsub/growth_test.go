@@ -172,3 +172,14 @@ func TestUnknownCommandRefusesAllItsChannels(t *testing.T) {
 	}
 	require.Zero(t, alone.Hits())
 }
+
+func TestChannelsOfAnUnknownCommandAreRetriedTogether(t *testing.T) {
+	var c connection
+	first := time.Now()
+	second := first.Add(time.Second)
+	due := c.retryTime(first, unknownCommand)
+	require.Equal(t, first.Add(rejectedBackoff), due)
+	require.Equal(t, due, c.retryTime(second, unknownCommand))
+	require.Equal(t, second.Add(rejectedBackoff), c.retryTime(second, refused))
+	require.Equal(t, due.Add(rejectedBackoff), c.retryTime(due, unknownCommand))
+}

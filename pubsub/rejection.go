@@ -53,13 +53,25 @@ func (l *link) handleRejectionLocked(kind rejection) (rejected string) {
 		case kind != unknownCommand && len(c.sent[0]) > 1:
 			t.alone = true // to find out which channel was rejected
 		default:
-			t.retryAt = time.Now().Add(rejectedBackoff)
+			t.retryAt = c.retryTime(time.Now(), kind)
 			t.setRefusedLocked(t.isRefused || kind != temporary)
 			rejected = channel
 		}
 		l.endPendingLocked(channel)
 	}
 	return rejected
+}
+
+// retryTime returns when to subscribe again to a channel that was rejected at now. If the command is unknown, all channels
+// share that time, because the link scans its unconfirmed channels whenever one of them is due.
+func (c *connection) retryTime(now time.Time, kind rejection) time.Time {
+	if kind != unknownCommand {
+		return now.Add(rejectedBackoff)
+	}
+	if !now.Before(c.sharedRetryAt) {
+		c.sharedRetryAt = now.Add(rejectedBackoff)
+	}
+	return c.sharedRetryAt
 }
 
 // logRejection logs at most one lasting and one temporary rejection per rejectedBackoff. Without channels, every wait causes one.
