@@ -12,7 +12,6 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/task"
-	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -152,34 +151,42 @@ func TestRejectedChannelsDontAccumulate(t *testing.T) {
 }
 
 // Otherwise each of thousands of waiting names would send its own SUBSCRIBE every few seconds.
-func TestUnknownCommandRefusesAllItsChannels(t *testing.T) {
+func TestServerWithoutSubscribeRefusesAllChannelsTogether(t *testing.T) {
 	t.Parallel()
-	srv := redistest.Start(t, "--rename-command", "SUBSCRIBE", "")
-	p := faultproxy.New(t, srv.Addr())
-	b := newFixture(t, srv, p)
-	gate := make(chan struct{})
-	held := p.Add(faultproxy.Rule{Match: faultproxy.Cmd("subscribe"), Times: 1, Do: faultproxy.HoldReply(gate)})
-	alone := p.Add(faultproxy.Rule{Match: func(cmd []string) bool { return len(cmd) == 2 && cmd[1] != "first" && cmd[0] == "subscribe" }})
-	b.Subscribe("first")
-	b.await(held.Done(), "SUBSCRIBE")
-	var subs []*Subscription
-	for i := range 10 { // all of them in the next command
-		subs = append(subs, b.Subscribe(b.channel(i)))
+	for _, reply := range []string{
+		"ERR unknown command 'subscribe'", "ERR SUBSCRIBE is disabled", "ERR SUBSCRIBE is not supported in cluster mode yet", "ERR command 'subscribe' not support",
+	} {
+		t.Run(reply, func(t *testing.T) {
+			l := &link{verbs: plainVerbs, hub: &Hub{}, wake: make(chan struct{}, 1), conn: &connection{verb: plainVerbs.subscribe, pending: map[string]bool{}}}
+			l.topics = map[string]*topic{"a": {channel: "a", link: l}, "b": {channel: "b", link: l}, "c": {channel: "c", link: l}}
+			for _, command := range [][]*topic{{l.topics["a"], l.topics["b"]}, {l.topics["c"]}} {
+				l.conn.sent = l.sendLocked(command)
+				require.NotEmpty(t, l.receive(nil, errorReply(reply)))
+			}
+			for _, topic := range l.topics {
+				require.True(t, topic.isRefused)
+				require.False(t, topic.alone)
+				require.False(t, topic.retryAt.IsZero())
+			}
+			require.Equal(t, l.conn.sharedRetryAt, l.topics["c"].retryAt)
+		})
 	}
-	close(gate)
-	for _, s := range subs {
-		b.awaitRefusal(s)
-	}
-	require.Zero(t, alone.Hits())
 }
 
-func TestChannelsOfAnUnknownCommandAreRetriedTogether(t *testing.T) {
+// errorReply is a redis.Error.
+type errorReply string
+
+func (e errorReply) Error() string { return string(e) }
+
+func (errorReply) RedisError() {}
+
+func TestChannelsOfAnUnsupportedCommandAreRetriedTogether(t *testing.T) {
 	var c connection
 	first := time.Now()
 	second := first.Add(time.Second)
-	due := c.retryTime(first, unknownCommand)
+	due := c.retryTime(first, unsupported)
 	require.Equal(t, first.Add(rejectedBackoff), due)
-	require.Equal(t, due, c.retryTime(second, unknownCommand))
+	require.Equal(t, due, c.retryTime(second, unsupported))
 	require.Equal(t, second.Add(rejectedBackoff), c.retryTime(second, refused))
-	require.Equal(t, due.Add(rejectedBackoff), c.retryTime(due, unknownCommand))
+	require.Equal(t, due.Add(rejectedBackoff), c.retryTime(due, unsupported))
 }

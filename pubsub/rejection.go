@@ -19,14 +19,14 @@ const (
 	temporary rejection = iota
 	// refused makes waiters poll. It may concern only one of the channels.
 	refused
-	// unknownCommand makes waiters poll, and concerns all channels.
-	unknownCommand
+	// unsupported makes waiters poll, and concerns all channels.
+	unsupported
 )
 
 func rejectionOf(reply error) rejection {
 	switch err := transport.WrapError(reply); {
-	case transport.IsUnknownCommand(reply):
-		return unknownCommand
+	case transport.LacksSubscribe(reply):
+		return unsupported
 	case errors.Is(err, script.ErrUpstream): // Redis may be back long before the next SUBSCRIBE
 		return refused
 	case script.Temporary(err):
@@ -50,7 +50,7 @@ func (l *link) handleRejectionLocked(kind rejection) (rejected string) {
 		case !c.pending[channel]: // already confirmed
 		case kind == temporary && l.sharded():
 			l.retryLocked(t)
-		case kind != unknownCommand && len(c.sent[0]) > 1:
+		case kind != unsupported && len(c.sent[0]) > 1:
 			t.alone = true // to find out which channel was rejected
 		default:
 			t.retryAt = c.retryTime(time.Now(), kind)
@@ -62,10 +62,10 @@ func (l *link) handleRejectionLocked(kind rejection) (rejected string) {
 	return rejected
 }
 
-// retryTime returns when to subscribe again to a channel that was rejected at now. If the command is unknown, all channels
+// retryTime returns when to subscribe again to a channel that was rejected at now. If the command is unsupported, all channels
 // share that time, because the link scans its unconfirmed channels whenever one of them is due.
 func (c *connection) retryTime(now time.Time, kind rejection) time.Time {
-	if kind != unknownCommand {
+	if kind != unsupported {
 		return now.Add(rejectedBackoff)
 	}
 	if !now.Before(c.sharedRetryAt) {

@@ -50,8 +50,11 @@ func Unsupported(err error, name string) bool {
 		"not allowed", "disabled")
 }
 
-// IsUnknownCommand reports whether err says that the server doesn't have a command, whatever its arguments are.
-func IsUnknownCommand(err error) bool { return hasReplyPrefix(err, "ERR unknown command") }
+// lacksSubscribe matches the replies of Redis and Envoy, of Garnet and Dragonfly, and of Camellia and Tair.
+var lacksSubscribe = regexp.MustCompile(`(?i)^ERR (unknown command|s?subscribe is (disabled|not supported)|command 's?subscribe' not support)`)
+
+// LacksSubscribe reports whether a reply to SUBSCRIBE or SSUBSCRIBE says that the server refuses it for every channel.
+func LacksSubscribe(err error) bool { return lacksSubscribe.MatchString(replyText(err)) }
 
 // namesPing matches the ways in which servers name PING in a refusal. The name of a channel may contain that word too.
 var namesPing = regexp.MustCompile("(?i)command ['`]ping['`]|['`]ping['`] command|^ERR ping ")
