@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"math"
 	"net/url"
-	"regexp"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -116,8 +116,17 @@ func (u *URL) parameters() map[string]parameter {
 // the TLS files and the server's name. Other parameters, such as client_name, work with such a value.
 var checkedForPassword = []string{"master", "tls_ca_file", "tls_cert_file", "tls_key_file", "tls_server_name", "tls_verify_node_host"}
 
-// passwordParameter matches a password inside a value, whatever stands in the place of the &. After a / it is part of a path.
-var passwordParameter = regexp.MustCompile(`(?i)(^|[^/])password=`)
+// swallowsPassword reports whether a value contains a further parameter with a password, whatever stands in the place of the &.
+func swallowsPassword(name, value string) bool {
+	if !slices.Contains(checkedForPassword, name) || !strings.Contains(strings.ToLower(value), "password=") {
+		return false
+	}
+	if strings.HasSuffix(name, "_file") { // a real path may contain that text
+		_, err := os.Stat(value)
+		return err != nil
+	}
+	return true
+}
 
 // missingSeparatorError is the error for a password in the value of one of checkedForPassword.
 type missingSeparatorError struct{ error }
@@ -145,7 +154,7 @@ func parseQuery(query string) ([]setting, error) {
 			return nil, invalid("has a parameter without a value: write name=value, and %%26 for an & in a value")
 		}
 		name = cmp.Or(aliases[name], name)
-		if slices.Contains(checkedForPassword, name) && passwordParameter.MatchString(value) {
+		if swallowsPassword(name, value) {
 			return nil, missingSeparatorError{invalid("has a password in the value of %s: an & is missing between the parameters", name)}
 		}
 		settings = append(settings, setting{name, value, afterPassword})

@@ -120,7 +120,7 @@ func TestErrorsNameTheCauseButNoSecret(t *testing.T) {
 
 func TestPasswordInTheValueOfMasterOrATLSParameterIsRefused(t *testing.T) {
 	for _, name := range []string{"master", "tls_ca_file", "tls_cert_file", "tls_key_file", "tls_server_name", "tls_verify_node_host"} {
-		for _, separator := range []string{"?", ",", " ", ", ", "%26", `\u0026`, "", "?db=1?"} {
+		for _, separator := range []string{"?", ",", " ", ", ", "%26", `\u0026`, "/", "", "?db=1?"} {
 			for _, password := range []string{"password=secret", "sentinel_password=secret", "Password%3Dsecret", "password=a@secret", "password=a&secret=b"} {
 				text := "rediss+sentinel://h?" + name + "=v" + separator + password + "&master=m"
 				_, err := ParseURL(text)
@@ -137,7 +137,10 @@ func TestOtherValuesMayContainAPasswordParameter(t *testing.T) {
 	const value = "v?password=x"
 	o := mustParse(t, "redis://h?client_name="+value+"&identity_suffix="+value+"&username="+value+"&password="+value).Options
 	require.Equal(t, []string{value, value, value, value}, []string{o.ClientName, o.IdentitySuffix, o.Username, o.Password})
-	require.Equal(t, "/keys/password=none/key.pem", mustParse(t, "rediss://h?tls_key_file=/keys/password=none/key.pem").TLS.KeyFile)
+
+	file := filepath.Join(t.TempDir(), "cn=a,password=none.pem")
+	require.NoError(t, os.WriteFile(file, nil, 0o600))
+	require.Equal(t, file, mustParse(t, "rediss://h?tls_key_file="+url.QueryEscape(file)).TLS.KeyFile)
 }
 
 var topologies = []string{"rediss://h:1?", "rediss+cluster://h:1?", "rediss+sentinel://h:1?master=m&"}
