@@ -105,7 +105,23 @@ func (c *checkedConn) Read(p []byte) (int, error) {
 func (c *checkedConn) Write(p []byte) (int, error) {
 	c.acks.restart()
 	n, err := c.Conn.Write(p)
+	if !c.hasReplied.Load() && script.IsBrokenConn(err) {
+		if alert := c.readAlert(); alert != nil {
+			err = fmt.Errorf("%w: %w", err, alert)
+		}
+	}
 	return n, c.explain(err)
+}
+
+// readAlert returns the alert with which the server has ended a broken connection, or nil. With TLS 1.3, a server rejects the
+// client's certificate after the client's handshake has ended, so the first write can fail before anything has read the
+// reason. A read doesn't block on a broken connection.
+func (c *checkedConn) readAlert() error {
+	_, err := c.Conn.Read(make([]byte, 1))
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" {
+		return err
+	}
+	return nil
 }
 
 // StopAckTimer implements transport.Socket.

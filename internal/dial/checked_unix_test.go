@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/internal/transport"
@@ -156,4 +157,38 @@ func TestSharedClientKeepsItsTLSConnections(t *testing.T) {
 	t.Parallel()
 	client, _ := connectTLS(t, "rediss", "", Defaults{})
 	require.IsType(t, &tls.Conn{}, client)
+}
+
+// With TLS 1.3, the client's handshake has ended before the server rejects its certificate.
+func TestWriteAfterARejectedCertificateReturnsTheAlert(t *testing.T) {
+	t.Parallel()
+	certified := httptest.NewTLSServer(nil)
+	certified.Close()
+	l, err := tls.Listen("tcp4", "127.0.0.1:0", &tls.Config{Certificates: certified.TLS.Certificates, ClientAuth: tls.RequireAnyClientCert})
+	require.NoError(t, err)
+	defer l.Close()
+	var rejecting errgroup.Group
+	rejecting.Go(func() error {
+		server, err := l.Accept()
+		if err != nil {
+			return err
+		}
+		assert.Error(t, server.(*tls.Conn).HandshakeContext(t.Context()))
+		return server.(*tls.Conn).NetConn().Close()
+	})
+	rdb, err := NewClient("rediss://"+l.Addr().String()+"?skip_verify=true", Defaults{Private: true})
+	require.NoError(t, err)
+	defer rdb.Close()
+	client, err := rdb.(*redis.Client).Options().Dialer(t.Context(), "tcp", l.Addr().String())
+	require.NoError(t, err)
+	defer client.Close()
+	require.NoError(t, rejecting.Wait())
+
+	redistest.Eventually(t, func() bool {
+		_, err = client.Write([]byte("PING\r\n"))
+		return err != nil
+	}, "a write fails")
+	require.ErrorIs(t, transport.WrapError(err), errs.ErrDenied)
+	require.ErrorContains(t, err, "certificate")
+	require.ErrorIs(t, err, transport.ErrClosedByServer, "after an alert that is no denial, the command is safe to send again")
 }
