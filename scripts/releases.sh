@@ -18,6 +18,7 @@ releases=(
   fa9611110873393e960deeb6595036fc2b8f026c
   0efede42552281637d7192ff8eb1e47ac6891e96
   dd7bfea03bd3291867d56e16c8dba5daaf959639
+  dddfcc41c727823244e65a5741817b916ffa7ccd
 )
 
 # unpack puts the files of a commit into a new directory.
