@@ -5,7 +5,6 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/checkup"
 	"github.com/holdfast-go/holdfast/internal/dial"
-	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/timeouts"
 )
 
@@ -65,7 +64,7 @@ func Open(url string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := newClient(rdb, rdb, checkup.Sentinels{Master: u.Options.MasterName, Options: func() []redis.Options { return sentinels }}, u.LongDelays, set, hold.CallSiteAt(1))
+	c := newClient(rdb, rdb, checkup.Sentinels{Master: u.Options.MasterName, Options: func() []redis.Options { return sentinels }}, u.LongDelays, set)
 	c.server = dial.DescribeURL(u)
 	return c, nil
 }

@@ -373,8 +373,6 @@ func cleanLabel(s string) string {
 // calls that have been blocked for 10 s. It omits repeated records. The manual lists the [three rules] that decide
 // which records are logged. WithLogger(slog.New(slog.DiscardHandler)) silences the client.
 //
-// The warning about clients that were dropped without Close concerns the whole process, and always goes to slog.Default.
-//
 // The handler runs on a background goroutine, so it never delays a call, a renewal or the end of a hold. If it
 // falls 65,536 records behind, further records are dropped and a warning reports their number. [Client.Close] waits
 // a limited time for the queue to drain, so call it before the process exits.
