@@ -74,7 +74,7 @@ var sharedCounts = core.Warning{
 	Level:   slog.LevelWarn,
 	Message: "two rate limits may share their counts",
 	Detail:  "RateLimit was called more than once with Limits and without Name, so a request to one route can change the counts of another",
-	Advice:  `give each middleware its own Name; a new name resets the customers' usage, so one of them can keep today's counts with Name: "default"`,
+	Advice:  `give each middleware its own Name; a new name resets the customers' usage, so one of them can keep the existing counts with Name: "default"`,
 }
 
 // RateLimit returns middleware that limits the rate of requests per key, with at most one Redis command per request. A
