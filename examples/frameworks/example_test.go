@@ -1,10 +1,13 @@
 package frameworks_test
 
 import (
+	"bufio"
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
+	"time"
 
 	"github.com/gin-gonic/gin"
 	"github.com/gofiber/fiber/v3"
@@ -13,10 +16,63 @@ import (
 	"github.com/holdfast-go/holdfast/holdfasttest"
 )
 
+// maxWait limits the wait for an order. A request's context may not be canceled when its client hangs up.
+const maxWait = 5 * time.Second
+
+// ginLockOrder returns gin middleware that locks the order for the handlers after it.
+func ginLockOrder(client *holdfast.Client) gin.HandlerFunc {
+	return func(c *gin.Context) {
+		ctx := c.Request.Context()
+		hold, err := client.Lock("order:"+c.Param("id")).Lock(ctx, holdfast.Wait(maxWait))
+		if err != nil {
+			c.AbortWithStatus(http.StatusServiceUnavailable)
+			return
+		}
+		defer hold.Unlock(ctx)
+		c.Request = c.Request.WithContext(hold.Context())
+		defer func() { c.Request = c.Request.WithContext(ctx) }() // for outer middleware: Unlock cancels the hold's context
+		c.Next()
+	}
+}
+
+// fiberLockOrder returns fiber middleware that locks the order for the handlers after it.
+func fiberLockOrder(client *holdfast.Client) fiber.Handler {
+	return func(c fiber.Ctx) error {
+		ctx := c.Context()
+		hold, err := client.Lock("order:"+c.Params("id")).Lock(ctx, holdfast.Wait(maxWait))
+		if err != nil {
+			return fiber.ErrServiceUnavailable
+		}
+		defer hold.Unlock(ctx)
+		c.SetContext(hold.Context())
+		defer c.SetContext(ctx) // for outer middleware: Unlock cancels the hold's context
+		return c.Next()
+	}
+}
+
+// fiberStreamOrder returns a fiber handler that streams an order under its lock. The stream outlives the handler, so
+// fiberLockOrder wouldn't protect it.
+func fiberStreamOrder(client *holdfast.Client, export func(context.Context, io.Writer) error) fiber.Handler {
+	return func(c fiber.Ctx) error {
+		lock := client.Lock("order:" + c.Params("id")) // the stream must not use c, which fiber reuses
+		return c.SendStreamWriter(func(w *bufio.Writer) {
+			err := lock.Do(context.Background(), func(ctx context.Context) error {
+				return export(ctx, w)
+			}, holdfast.Wait(maxWait))
+			if err != nil {
+				fmt.Fprintln(w, "error: the export is incomplete") // it is too late to change the status
+			}
+		})
+	}
+}
+
 // ship is a deeper layer that locks the order again. It doesn't wait, so that the wrong context shows at once.
 func ship(ctx context.Context, client *holdfast.Client, id string) error {
 	return client.Lock("order:"+id).Do(ctx, func(context.Context) error { return nil }, holdfast.Wait(0))
 }
+
+// saveSession stands for a write to a session store, which fails if its context is canceled.
+func saveSession(ctx context.Context) error { return ctx.Err() }
 
 // With gin, pass c.Request.Context(), never c.
 func Example_gin() {
@@ -27,20 +83,13 @@ func Example_gin() {
 	defer server.Close()
 	client := server.Client()
 
-	lockOrder := func(c *gin.Context) {
-		ctx := c.Request.Context()
-		hold, err := client.Lock("order:" + c.Param("id")).Lock(ctx)
-		if err != nil {
-			c.AbortWithStatus(http.StatusServiceUnavailable)
-			return
-		}
-		defer hold.Unlock(ctx)
-		c.Request = c.Request.WithContext(hold.Context())
+	sessions := func(c *gin.Context) {
 		c.Next()
+		fmt.Println("outer middleware saves its session:", saveSession(c.Request.Context()) == nil)
 	}
 	gin.SetMode(gin.ReleaseMode)
 	router := gin.New()
-	router.POST("/orders/:id", lockOrder, func(c *gin.Context) {
+	router.POST("/orders/:id", sessions, ginLockOrder(client), func(c *gin.Context) {
 		fmt.Println("c.Request.Context() re-enters:", ship(c.Request.Context(), client, c.Param("id")) == nil)
 		fmt.Println("c re-enters:", ship(c, client, c.Param("id")) == nil)
 	})
@@ -48,6 +97,7 @@ func Example_gin() {
 	// Output:
 	// c.Request.Context() re-enters: true
 	// c re-enters: false
+	// outer middleware saves its session: true
 }
 
 // With fiber 3, pass c.Context(), never c or c.RequestCtx(). Fiber 2 calls it c.UserContext().
@@ -59,18 +109,13 @@ func Example_fiber() {
 	defer server.Close()
 	client := server.Client()
 
-	lockOrder := func(c fiber.Ctx) error {
-		ctx := c.Context()
-		hold, err := client.Lock("order:" + c.Params("id")).Lock(ctx)
-		if err != nil {
-			return fiber.ErrServiceUnavailable
-		}
-		defer hold.Unlock(ctx)
-		c.SetContext(hold.Context())
-		return c.Next()
+	sessions := func(c fiber.Ctx) error {
+		err := c.Next()
+		fmt.Println("outer middleware saves its session:", saveSession(c.Context()) == nil)
+		return err
 	}
 	app := fiber.New()
-	app.Post("/orders/:id", lockOrder, func(c fiber.Ctx) error {
+	app.Post("/orders/:id", sessions, fiberLockOrder(client), func(c fiber.Ctx) error {
 		fmt.Println("c.Context() re-enters:", ship(c.Context(), client, c.Params("id")) == nil)
 		fmt.Println("c re-enters:", ship(c, client, c.Params("id")) == nil)
 		return nil
@@ -84,4 +129,34 @@ func Example_fiber() {
 	// Output:
 	// c.Context() re-enters: true
 	// c re-enters: false
+	// outer middleware saves its session: true
+}
+
+// With fiber, a streamed reply acquires its lock inside the stream's function.
+func Example_fiberStream() {
+	server, err := holdfasttest.Start()
+	if err != nil {
+		panic(err)
+	}
+	defer server.Close()
+	client := server.Client()
+
+	app := fiber.New()
+	app.Get("/orders/:id/export", fiberStreamOrder(client, func(ctx context.Context, w io.Writer) error {
+		isHeld, err := client.Lock("order:42").IsHeld(ctx)
+		fmt.Fprintln(w, "the stream holds the lock:", isHeld)
+		return err
+	}))
+	request := httptest.NewRequestWithContext(context.Background(), http.MethodGet, "/orders/42/export", nil)
+	response, err := app.Test(request, fiber.TestConfig{Timeout: 0})
+	if err != nil {
+		panic(err)
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err != nil {
+		panic(err)
+	}
+	fmt.Print(string(body))
+	// Output: the stream holds the lock: true
 }
