@@ -14,6 +14,9 @@ import (
 	"github.com/holdfast-go/holdfast/rquota"
 )
 
+// maxWait limits each wait of a request. A server may not notice that a client has hung up.
+const maxWait = 10 * time.Second
+
 // handle applies the limits of an API key, those of its tenant's plan, a fenced lock per order, and the limits of an
 // outside API. None of them needs set-up or clean-up, and a changed limit applies to the next call.
 func handle(ctx context.Context, client *holdfast.Client, r *request) error {
@@ -23,13 +26,15 @@ func handle(ctx context.Context, client *holdfast.Client, r *request) error {
 		return cmp.Or(err, errTooManyRequests)
 	}
 	return client.ExpirableSemaphore("jobs:"+r.tenant).WithLimit(r.jobsOfPlan).Do(ctx, func(ctx context.Context) error {
-		grant, err := llm.Acquire(ctx, rquota.Cost("tokens", r.estimate))
+		waiting, cancel := context.WithTimeout(ctx, maxWait)
+		defer cancel()
+		grant, err := llm.Acquire(waiting, rquota.Cost("tokens", r.estimate))
 		if err != nil {
 			return err
 		}
-		err = client.FencedLock("order:"+r.order).Do(ctx, r.callModel)
+		err = client.FencedLock("order:"+r.order).Do(ctx, r.callModel, holdfast.Wait(maxWait))
 		return errors.Join(err, grant.Settle(ctx, rquota.Cost("tokens", r.used)), llm.Pause(ctx, r.retryAfter))
-	})
+	}, holdfast.Wait(maxWait))
 }
 
 // A service with a name for each API key, tenant and order.

@@ -27,6 +27,9 @@ var (
 // statusUnknown tells the client that the transfer may be booked. It may repeat the request only with the same ID.
 const statusUnknown = http.StatusInternalServerError
 
+// requestTimeout limits a request, and so the waits of all its layers. A server may not notice that a client has hung up.
+const requestTimeout = 10 * time.Second
+
 // wallet is the service in one process. Its client needs holdfast.WithoutReleaseErrors.
 type wallet struct {
 	locks  *holdfast.Client
@@ -35,6 +38,8 @@ type wallet struct {
 
 // handle is the handler. It limits the transfers of all processes, and returns an HTTP status.
 func (w wallet) handle(ctx context.Context, t transfer) int {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
 	err := w.locks.ExpirableSemaphore("transfers").WithLimit(20).Do(ctx, func(ctx context.Context) error {
 		return w.transfer(ctx, t)
 	})

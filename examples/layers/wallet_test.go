@@ -85,3 +85,34 @@ func TestLostHoldIsAnUnknownOutcome(t *testing.T) {
 		require.Equal(t, 110, balance)
 	})
 }
+
+func TestRequestWithoutDeadlineGivesUpAtEveryLayer(t *testing.T) {
+	for name, block := range map[string]func(context.Context, wallet) error{
+		"the permits": func(ctx context.Context, rival wallet) (err error) {
+			for i := 0; i < 20 && err == nil; i++ {
+				_, err = rival.locks.ExpirableSemaphore("transfers").WithLimit(20).Acquire(ctx, holdfast.Lease(2*requestTimeout))
+			}
+			return err
+		},
+		"the books": func(ctx context.Context, rival wallet) error {
+			_, err := rival.locks.RWLock("books").Write().Lock(ctx, holdfast.Lease(2*requestTimeout))
+			return err
+		},
+		"an account": func(ctx context.Context, rival wallet) error {
+			_, err := rival.account("1").Lock(ctx, holdfast.Lease(2*requestTimeout))
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				pods := bank(t, holdfasttest.NewServer(t))
+				require.NoError(t, block(t.Context(), pods[1]))
+				request, start := transfer{1, "0", "1", 10}, time.Now()
+				status := pods[0].handle(t.Context(), request)
+				require.Equal(t, http.StatusServiceUnavailable, status)
+				require.Equal(t, requestTimeout, time.Since(start))
+				require.NoError(t, pods[0].ledger.check(t.Context(), request, status))
+			})
+		})
+	}
+}

@@ -14,6 +14,9 @@ import (
 
 // This file has all of the shop's locking code.
 
+// maxWait limits each wait of a request. Behind Idempotency, a request's context isn't canceled when its client hangs up.
+const maxWait = 5 * time.Second
+
 var plans = holdfasthttp.RateLimitConfig{
 	Name:    "api", // each middleware needs its own name
 	Key:     customer,
@@ -39,19 +42,25 @@ func (p *pod) protect(api http.Handler) (http.Handler, error) {
 	return mux, nil
 }
 
-var errTryLater = errors.New("nothing was sold")
+var errTryLater = errors.New("nothing was changed")
 
 // hadNoEffect reports whether a retry may run the handler again. The shop sends 503 only before it has changed anything.
 func hadNoEffect(status int) bool { return status == http.StatusServiceUnavailable }
 
 // catalog returns the catalog. If it isn't cached, one pod builds it.
 func (p *pod) catalog(ctx context.Context) (string, error) {
-	return holdfast.Ensure(ctx, p.client, "catalog", p.cachedCatalog, p.buildCatalog)
+	catalog, err := holdfast.Ensure(ctx, p.client, "catalog", p.cachedCatalog, p.buildCatalog, holdfast.Wait(maxWait))
+	if errors.Is(err, holdfast.ErrNotAcquired) || errors.Is(err, holdfast.ErrUnavailable) {
+		return "", errors.Join(errTryLater, err)
+	}
+	return catalog, err
 }
 
 // sell takes one item from the stock, if there is one.
 func (p *pod) sell(ctx context.Context, item string) (order int64, err error) {
-	if err := p.client.ByName().Lock(ctx, "stock:"+item); err != nil {
+	waiting, cancel := context.WithTimeout(ctx, maxWait) // ByName has no Wait, and its lock outlives this context
+	defer cancel()
+	if err := p.client.ByName().Lock(waiting, "stock:"+item); err != nil {
 		return 0, errors.Join(errTryLater, err)
 	}
 	defer func() { err = errors.Join(err, p.client.ByName().Unlock(ctx, "stock:"+item)) }()
@@ -61,24 +70,31 @@ func (p *pod) sell(ctx context.Context, item string) (order int64, err error) {
 // writeNote writes a gift note. A customer has at most the jobs of its plan at once, and an order has one writer.
 // Neither name leaves a lasting key: the limit isn't stored, and the client has WithTokenTTL.
 func (p *pod) writeNote(ctx context.Context, customer string, plan plan, order string) (note string, err error) {
+	started := false
 	err = p.client.ExpirableSemaphore("jobs:"+customer).WithLimit(plan.jobs).Do(ctx, func(ctx context.Context) error {
 		return p.client.FencedLock("order:"+order).Do(ctx, func(ctx context.Context) error {
+			started = true
 			if note, err = p.askModel(ctx); err != nil {
 				return err
 			}
 			return p.storeNote(ctx, order, note)
-		})
-	})
+		}, holdfast.Wait(maxWait))
+	}, holdfast.Wait(maxWait))
+	if err != nil && !started {
+		return "", errors.Join(errTryLater, err)
+	}
 	return note, err
 }
 
 // askModel calls the model within the limits that all pods share. After a 429 they all pause, and it tries again.
 func (p *pod) askModel(ctx context.Context) (string, error) {
 	model := p.client.Quota("model", rquota.Rate("requests", 60, time.Minute), rquota.Rate("tokens", 40_000, time.Minute))
+	waiting, cancel := context.WithTimeout(ctx, maxWait) // for all attempts together
+	defer cancel()
 	for {
-		grant, err := model.Acquire(ctx, rquota.Cost("tokens", noteTokens))
+		grant, err := model.Acquire(waiting, rquota.Cost("tokens", noteTokens))
 		if err != nil {
-			return "", err
+			return "", errors.Join(errTryLater, err) // the model has refused any earlier attempt
 		}
 		a, err := p.callModel(ctx)
 		if err != nil {

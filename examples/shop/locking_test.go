@@ -1,0 +1,79 @@
+package main
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/examples/internal/stage"
+	"github.com/holdfast-go/holdfast/fence"
+	"github.com/holdfast-go/holdfast/holdfasttest"
+	"github.com/holdfast-go/holdfast/rquota"
+)
+
+func init() { redis.SetLogger(holdfast.RedisLogger(slog.New(slog.DiscardHandler))) }
+
+func TestRequestWhoseWaitEndsGets503AndCanBeRetried(t *testing.T) {
+	const busy = maxWait + 3*time.Second
+	lock := func(lockOf func(*holdfast.Client) holdfast.Locker) func(context.Context, *holdfast.Client) error {
+		return func(ctx context.Context, rival *holdfast.Client) error {
+			_, err := lockOf(rival).Lock(ctx, holdfast.Lease(busy))
+			return err
+		}
+	}
+	for name, c := range map[string]struct {
+		method, path, want string
+		block              func(context.Context, *holdfast.Client) error
+	}{
+		"the catalog": {"GET", "/catalog", "catalog 1\n", lock(func(c *holdfast.Client) holdfast.Locker { return c.Lock("catalog") })},
+		"the stock":   {"POST", "/orders/book", "order 1\n", lock(func(c *holdfast.Client) holdfast.Locker { return c.RWLock("stock:book").Write() })},
+		"the order":   {"POST", "/notes/7", "Happy birthday\n", lock(func(c *holdfast.Client) holdfast.Locker { return c.FencedLock("order:7") })},
+		"the jobs": {"POST", "/notes/7", "Happy birthday\n", func(ctx context.Context, rival *holdfast.Client) error {
+			for range free.jobs {
+				if _, err := rival.ExpirableSemaphore("jobs:ann").WithLimit(free.jobs).Acquire(ctx, holdfast.Lease(busy)); err != nil {
+					return err
+				}
+			}
+			return nil
+		}},
+		"the model": {"POST", "/notes/7", "Happy birthday\n", func(ctx context.Context, rival *holdfast.Client) error {
+			return rival.Quota("model", rquota.Rate("requests", 60, time.Minute)).Pause(ctx, busy)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				server := holdfasttest.NewServer(t)
+				notes, err := fence.NewValues(server.Redis())
+				require.NoError(t, err)
+				p := &pod{&stage.Stage{DB: server.Redis()}, "pod", server.Client(holdfast.WithoutReleaseErrors()), notes}
+				shop, err := p.protect(p.api())
+				require.NoError(t, err)
+				send := func() *httptest.ResponseRecorder {
+					request, reply := httptest.NewRequestWithContext(t.Context(), c.method, c.path, nil), httptest.NewRecorder()
+					request.Header.Set("Customer", "ann")
+					request.Header.Set("Idempotency-Key", "1")
+					shop.ServeHTTP(reply, request)
+					return reply
+				}
+				require.NoError(t, c.block(t.Context(), server.Client()))
+
+				start := time.Now()
+				require.Equal(t, http.StatusServiceUnavailable, send().Code)
+				require.LessOrEqual(t, time.Since(start).Round(time.Millisecond), maxWait)
+				time.Sleep(busy)
+				data, err := p.DB.Keys(t.Context(), "db:*").Result()
+				require.NoError(t, err)
+				require.Empty(t, data)
+				require.Equal(t, c.want, send().Body.String())
+			})
+		})
+	}
+}
