@@ -104,8 +104,8 @@ func (h *Hold) Unlock(ctx context.Context) error { return h.state().Unlock(ctx) 
 // If you extend a re-entry of an exclusive lock, the extension stays in Redis after the re-entry is released, because
 // Redis treats the re-entry and its enclosing holds as one holder. But an enclosing hold with a fixed lease still ends
 // when its own lease does, which also cancels the re-entry's context. To prevent that, acquire the enclosing hold
-// without [Lease], so that it is renewed. Or keep the enclosing hold and extend it: under a re-entry, holdfast.HoldOf
-// doesn't return that hold.
+// without [Lease], so that it is renewed. Or extend the enclosing hold. Pass that Hold down yourself, because
+// holdfast.HoldOf returns the innermost re-entry.
 //
 // Errors:
 //   - ErrInvalid if d isn't positive.

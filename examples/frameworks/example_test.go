@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"time"
 
 	"github.com/gin-gonic/gin"
@@ -52,12 +53,12 @@ func fiberLockOrder(client *holdfast.Client) fiber.Handler {
 
 // fiberStreamOrder returns a fiber handler that streams an order under its lock. The stream outlives the handler, so
 // fiberLockOrder wouldn't protect it.
-func fiberStreamOrder(client *holdfast.Client, export func(context.Context, io.Writer) error) fiber.Handler {
+func fiberStreamOrder(client *holdfast.Client, export func(ctx context.Context, w io.Writer, id string) error) fiber.Handler {
 	return func(c fiber.Ctx) error {
-		lock := client.Lock("order:" + c.Params("id")) // the stream must not use c, which fiber reuses
+		id := strings.Clone(c.Params("id")) // the stream must not use c or its strings, which fiber reuses
 		return c.SendStreamWriter(func(w *bufio.Writer) {
-			err := lock.Do(context.Background(), func(ctx context.Context) error {
-				return export(ctx, w)
+			err := client.Lock("order:"+id).Do(context.Background(), func(ctx context.Context) error {
+				return export(ctx, w, id)
 			}, holdfast.Wait(maxWait))
 			if err != nil {
 				fmt.Fprintln(w, "error: the export is incomplete") // it is too late to change the status
@@ -142,8 +143,8 @@ func Example_fiberStream() {
 	client := server.Client()
 
 	app := fiber.New()
-	app.Get("/orders/:id/export", fiberStreamOrder(client, func(ctx context.Context, w io.Writer) error {
-		isHeld, err := client.Lock("order:42").IsHeld(ctx)
+	app.Get("/orders/:id/export", fiberStreamOrder(client, func(ctx context.Context, w io.Writer, id string) error {
+		isHeld, err := client.Lock("order:" + id).IsHeld(ctx)
 		fmt.Fprintln(w, "the stream holds the lock:", isHeld)
 		return err
 	}))

@@ -37,7 +37,7 @@ func TestRequestGivesUpWhenItsWaitEnds(t *testing.T) {
 		}, http.StatusServiceUnavailable, "Service Unavailable"},
 		"fiber's stream": {func(client *holdfast.Client, work func()) http.Handler {
 			app := fiber.New()
-			app.Post("/orders/:id", fiberStreamOrder(client, func(context.Context, io.Writer) error { work(); return nil }))
+			app.Post("/orders/:id", fiberStreamOrder(client, func(context.Context, io.Writer, string) error { work(); return nil }))
 			return adaptor.FiberApp(app)
 		}, http.StatusOK, "error: the export is incomplete\n"},
 	} {

@@ -27,7 +27,7 @@ var (
 // statusUnknown tells the client that the transfer may be booked. It may repeat the request only with the same ID.
 const statusUnknown = http.StatusInternalServerError
 
-// requestTimeout limits a request, and so the waits of all its layers. A server may not notice that a client has hung up.
+// requestTimeout limits a request, and so its waits for permits and locks. A server may not notice a hang-up.
 const requestTimeout = 10 * time.Second
 
 // wallet is the service in one process. Its client needs holdfast.WithoutReleaseErrors.

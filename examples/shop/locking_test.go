@@ -21,6 +21,25 @@ import (
 
 func init() { redis.SetLogger(holdfast.RedisLogger(slog.New(slog.DiscardHandler))) }
 
+func newPod(t *testing.T, server *holdfasttest.Server) *pod {
+	t.Helper()
+	notes, err := fence.NewValues(server.Redis())
+	require.NoError(t, err)
+	return &pod{&stage.Stage{DB: server.Redis()}, "pod", server.Client(holdfast.WithoutReleaseErrors()), notes}
+}
+
+// send serves a request of the customer "ann". All requests have the same idempotency key.
+func send(t *testing.T, p *pod, method, path string) *httptest.ResponseRecorder {
+	t.Helper()
+	shop, err := p.protect(p.api())
+	require.NoError(t, err)
+	request, reply := httptest.NewRequestWithContext(t.Context(), method, path, nil), httptest.NewRecorder()
+	request.Header.Set("Customer", "ann")
+	request.Header.Set("Idempotency-Key", "1")
+	shop.ServeHTTP(reply, request)
+	return reply
+}
+
 func TestRequestWhoseWaitEndsGets503AndCanBeRetried(t *testing.T) {
 	const busy = maxWait + 3*time.Second
 	lock := func(lockOf func(*holdfast.Client) holdfast.Locker) func(context.Context, *holdfast.Client) error {
@@ -51,29 +70,30 @@ func TestRequestWhoseWaitEndsGets503AndCanBeRetried(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				server := holdfasttest.NewServer(t)
-				notes, err := fence.NewValues(server.Redis())
-				require.NoError(t, err)
-				p := &pod{&stage.Stage{DB: server.Redis()}, "pod", server.Client(holdfast.WithoutReleaseErrors()), notes}
-				shop, err := p.protect(p.api())
-				require.NoError(t, err)
-				send := func() *httptest.ResponseRecorder {
-					request, reply := httptest.NewRequestWithContext(t.Context(), c.method, c.path, nil), httptest.NewRecorder()
-					request.Header.Set("Customer", "ann")
-					request.Header.Set("Idempotency-Key", "1")
-					shop.ServeHTTP(reply, request)
-					return reply
-				}
+				p := newPod(t, server)
 				require.NoError(t, c.block(t.Context(), server.Client()))
 
 				start := time.Now()
-				require.Equal(t, http.StatusServiceUnavailable, send().Code)
+				require.Equal(t, http.StatusServiceUnavailable, send(t, p, c.method, c.path).Code)
 				require.LessOrEqual(t, time.Since(start).Round(time.Millisecond), maxWait)
 				time.Sleep(busy)
-				data, err := p.DB.Keys(t.Context(), "db:*").Result()
-				require.NoError(t, err)
-				require.Empty(t, data)
-				require.Equal(t, c.want, send().Body.String())
+				for _, pattern := range []string{"db:*", "model:calls"} {
+					written, err := p.DB.Keys(t.Context(), pattern).Result()
+					require.NoError(t, err)
+					require.Empty(t, written)
+				}
+				require.Equal(t, c.want, send(t, p, c.method, c.path).Body.String())
 			})
 		})
 	}
+}
+
+func TestFailureAfterTheModelHasAnsweredIsNotRetried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPod(t, holdfasttest.NewServer(t))
+		const laterToken = 100
+		require.NoError(t, p.notes.Set(t.Context(), "db:note:7", laterToken, []byte("Get well"), keepNotes))
+		require.Equal(t, http.StatusInternalServerError, send(t, p, "POST", "/notes/7").Code)
+		require.Equal(t, "true", send(t, p, "POST", "/notes/7").Header().Get("Idempotent-Replayed"))
+	})
 }
