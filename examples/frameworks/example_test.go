@@ -17,8 +17,12 @@ import (
 	"github.com/holdfast-go/holdfast/holdfasttest"
 )
 
-// maxWait limits the wait for an order. A request's context may not be canceled when its client hangs up.
-const maxWait = 5 * time.Second
+const (
+	// maxWait limits the wait for an order. A request's context may not be canceled when its client hangs up.
+	maxWait = 5 * time.Second
+	// maxStream limits how long a stream holds its lock, because its client may stop reading.
+	maxStream = time.Minute
+)
 
 // ginLockOrder returns gin middleware that locks the order for the handlers after it.
 func ginLockOrder(client *holdfast.Client) gin.HandlerFunc {
@@ -46,7 +50,11 @@ func fiberLockOrder(client *holdfast.Client) fiber.Handler {
 		}
 		defer hold.Unlock(ctx)
 		c.SetContext(hold.Context())
-		defer c.SetContext(ctx) // for outer middleware: Unlock cancels the hold's context
+		defer func() { // for outer middleware: Unlock cancels the hold's context
+			if !c.IsAbandoned() { // a handler that outlives fiber's timeout must keep its canceled context
+				c.SetContext(ctx)
+			}
+		}()
 		return c.Next()
 	}
 }
@@ -59,7 +67,7 @@ func fiberStreamOrder(client *holdfast.Client, export func(ctx context.Context, 
 		return c.SendStreamWriter(func(w *bufio.Writer) {
 			err := client.Lock("order:"+id).Do(context.Background(), func(ctx context.Context) error {
 				return export(ctx, w, id)
-			}, holdfast.Wait(maxWait))
+			}, holdfast.Wait(maxWait), holdfast.AtMost(maxStream))
 			if err != nil {
 				fmt.Fprintln(w, "error: the export is incomplete") // it is too late to change the status
 			}

@@ -14,7 +14,8 @@ import (
 
 // This file has all of the shop's locking code.
 
-// maxWait limits each wait of a request. Behind Idempotency, a request's context isn't canceled when its client hangs up.
+// maxWait limits each wait for a lock, a permit or a quota. Behind Idempotency, a request's context isn't canceled when
+// its client hangs up. While Redis is down, Idempotency itself waits for the command timeout.
 const maxWait = 5 * time.Second
 
 var plans = holdfasthttp.RateLimitConfig{
