@@ -207,12 +207,10 @@ for release in "${releases[@]}"; do
   unpack "$release" "${release:0:7}"
   share_dependencies "${release:0:7}"
 done
-builds=()
-for release in "${releases[@]}" new; do
-  build "${release:0:7}" &
-  builds+=("$!")
+# Concurrent builds would each compile the dependencies that aren't cached yet, with a gigabyte of memory for go-redis alone.
+for release in new "${releases[@]}"; do
+  build "${release:0:7}"
 done
-for pid in "${builds[@]}"; do wait "$pid"; done
 
 check api
 check kept alias_members
