@@ -19,6 +19,7 @@ releases=(
   0efede42552281637d7192ff8eb1e47ac6891e96
   dd7bfea03bd3291867d56e16c8dba5daaf959639
   dddfcc41c727823244e65a5741817b916ffa7ccd
+  ce867d89bd48ea20528e6f873defbdef90149943
 )
 
 # unpack puts the files of a commit into a new directory.
