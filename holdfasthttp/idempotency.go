@@ -60,7 +60,8 @@ const (
 // The handler's context keeps the request's deadline. It is canceled if the lock is lost or the holdfast client shuts
 // down, but not when the HTTP client disconnects. The response is buffered, so the handler can't flush, hijack or send
 // a 1xx status. Header fields that outer middleware has set aren't stored, so a replay has the values that it sets for
-// the retry.
+// the retry. A field that it sets while the handler runs, such as the cookie of a saved session, is only in the first
+// response.
 //
 // Following [The Idempotency-Key HTTP Header Field], a request gets:
 //

@@ -57,13 +57,16 @@ func (r response) writeTo(w http.ResponseWriter) {
 // It has no Unwrap method, which would let a handler flush a response that isn't stored.
 type recorder struct {
 	client http.ResponseWriter
+	// before is the client's header from before the handler. Outer middleware can change that header while the handler
+	// runs, for example to save a session, and such a change is not part of the handler's response.
+	before http.Header
 	header http.Header
 	room   int64    // how many more bytes can be buffered
 	resp   response // Status is 0 until the header is written
 }
 
 func newRecorder(client http.ResponseWriter, maxBytes int64) *recorder {
-	return &recorder{client: client, header: client.Header().Clone(), room: maxBytes}
+	return &recorder{client: client, before: client.Header().Clone(), header: client.Header().Clone(), room: maxBytes}
 }
 
 func (r *recorder) Header() http.Header { return r.header }
@@ -90,19 +93,28 @@ func (r *recorder) WriteHeader(status int) {
 		return
 	}
 	r.resp = response{Status: status, Header: make(http.Header), Appended: make(http.Header)}
-	for name := range r.client.Header() {
+	for name := range r.before {
 		if _, isKept := r.header[name]; !isKept {
 			r.resp.Header[name] = nil
 		}
 	}
 	for name, values := range r.header {
+		if hasField(r.before, name, values) || hasField(r.client.Header(), name, values) { // unchanged, or copied from there
+			continue
+		}
 		fields := r.resp.Header
-		if outer := r.client.Header()[name]; len(values) > 0 && len(values) >= len(outer) && slices.Equal(values[:len(outer)], outer) {
+		if outer := r.before[name]; len(values) > 0 && len(values) >= len(outer) && slices.Equal(values[:len(outer)], outer) {
 			fields, values = r.resp.Appended, values[len(outer):]
 		}
 		fields[name] = slices.Clone(values)
 		r.countField(name, values)
 	}
+}
+
+// hasField reports whether header has a field with exactly these values.
+func hasField(header http.Header, name string, values []string) bool {
+	found, ok := header[name]
+	return ok && slices.Equal(found, values)
 }
 
 func (r *recorder) countField(name string, values []string) {
