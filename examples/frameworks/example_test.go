@@ -24,13 +24,14 @@ const (
 	maxStream = time.Minute
 )
 
-// ginLockOrder returns gin middleware that locks the order for the handlers after it.
+// ginLockOrder returns gin middleware that locks the order for the handlers after it. With Idempotency, register it after
+// ginMiddleware.
 func ginLockOrder(client *holdfast.Client) gin.HandlerFunc {
 	return func(c *gin.Context) {
 		ctx := c.Request.Context()
 		hold, err := client.Lock("order:"+c.Param("id")).Lock(ctx, holdfast.Wait(maxWait))
 		if err != nil {
-			c.AbortWithStatus(http.StatusServiceUnavailable)
+			c.AbortWithStatus(http.StatusLocked) // Idempotency can make 423 Retryable, but not 503
 			return
 		}
 		defer hold.Unlock(ctx)
@@ -40,7 +41,8 @@ func ginLockOrder(client *holdfast.Client) gin.HandlerFunc {
 	}
 }
 
-// fiberLockOrder returns fiber middleware that locks the order for the handlers after it.
+// fiberLockOrder returns fiber middleware that locks the order for the handlers after it. With Idempotency, lock in the
+// handler instead, as Example_fiberIdempotency does.
 func fiberLockOrder(client *holdfast.Client) fiber.Handler {
 	return func(c fiber.Ctx) error {
 		ctx := c.Context()
@@ -60,7 +62,7 @@ func fiberLockOrder(client *holdfast.Client) fiber.Handler {
 }
 
 // fiberStreamOrder returns a fiber handler that streams an order under its lock. The stream outlives the handler, so
-// fiberLockOrder wouldn't protect it.
+// fiberLockOrder wouldn't protect it. Use this in place of SendStream too, which the release could cut off.
 func fiberStreamOrder(client *holdfast.Client, export func(ctx context.Context, w io.Writer, id string) error) fiber.Handler {
 	return func(c fiber.Ctx) error {
 		id := strings.Clone(c.Params("id")) // the stream must not use c or its strings, which fiber reuses

@@ -29,7 +29,7 @@ func TestRequestGivesUpWhenItsWaitEnds(t *testing.T) {
 			router := gin.New()
 			router.POST("/orders/:id", ginLockOrder(client), func(*gin.Context) { work() })
 			return router
-		}, http.StatusServiceUnavailable, ""},
+		}, http.StatusLocked, ""},
 		"fiber": {func(client *holdfast.Client, work func()) http.Handler {
 			app := fiber.New()
 			app.Post("/orders/:id", fiberLockOrder(client), func(fiber.Ctx) { work() })

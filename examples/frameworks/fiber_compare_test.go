@@ -1,0 +1,56 @@
+package frameworks_test
+
+import (
+	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"testing"
+
+	"github.com/gofiber/fiber/v3"
+	recoverer "github.com/gofiber/fiber/v3/middleware/recover"
+	"github.com/stretchr/testify/assert"
+
+	"github.com/holdfast-go/holdfast/holdfasthttp"
+)
+
+func fiberService(handler http.HandlerFunc) service {
+	return func(t *testing.T, once holdfasthttp.Middleware, count func()) string {
+		var h http.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			count()
+			handler(w, r)
+		})
+		if once != nil {
+			h = once(h)
+		}
+		app := fiber.New()
+		app.Server().Logger = log.New(io.Discard, "", 0)
+		app.Post("/orders/:id", recoverer.New(), fiberAuthenticate, fiberHandler(h))
+		return listenFiber(t, app)
+	}
+}
+
+func TestFiberRepliesAsWithoutTheMiddleware(t *testing.T) {
+	for name, c := range map[string]struct {
+		handler http.HandlerFunc
+		want    outcome
+	}{
+		"a body": {func(w http.ResponseWriter, r *http.Request) {
+			assert.Equal(t, "ann 42", accountIn(r.Context())+" "+r.PathValue("id"))
+			body, err := io.ReadAll(r.Body)
+			http.SetCookie(w, &http.Cookie{Name: "cart", Value: "1"})
+			w.WriteHeader(http.StatusCreated)
+			fmt.Fprintln(w, string(body), err)
+		}, outcome{201, 1}},
+		"402":        {func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "declined", 402) }, outcome{402, 1}},
+		"503":        {func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no reply", 503) }, outcome{503, 1}},
+		"423":        {func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "busy", 423) }, outcome{423, 2}},
+		"only a 204": {func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(204) }, outcome{204, 1}},
+		"a redirect": {func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/receipt", 303) }, outcome{303, 1}},
+		"a panic":    {func(http.ResponseWriter, *http.Request) { panic("broken") }, outcome{500, 2}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			requireSameReplies(t, fiberService(c.handler), http.MethodPost, "/orders/42", c.want)
+		})
+	}
+}
