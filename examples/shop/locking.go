@@ -39,7 +39,7 @@ func (p *pod) protect(api http.Handler) (http.Handler, error) {
 	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /usage", api) // costs nothing, and works at the limit
-	mux.Handle("/", limited(once(api)))
+	mux.Handle("/", identified(limited(once(api))))
 	return mux, nil
 }
 

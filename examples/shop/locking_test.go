@@ -97,3 +97,19 @@ func TestFailureAfterTheModelHasAnsweredIsNotRetried(t *testing.T) {
 		require.Equal(t, "true", send(t, p, "POST", "/notes/7").Header().Get("Idempotent-Replayed"))
 	})
 }
+
+func TestRequestWithoutACustomerCanOnlyRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPod(t, holdfasttest.NewServer(t))
+		shop, err := p.protect(p.api())
+		require.NoError(t, err)
+		status := func(method, path string) int {
+			request, reply := httptest.NewRequestWithContext(t.Context(), method, path, nil), httptest.NewRecorder()
+			request.Header.Set("Idempotency-Key", "1")
+			shop.ServeHTTP(reply, request)
+			return reply.Code
+		}
+		require.Equal(t, http.StatusForbidden, status("POST", "/orders/book"))
+		require.Equal(t, http.StatusOK, status("GET", "/catalog"))
+	})
+}

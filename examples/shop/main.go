@@ -96,7 +96,7 @@ func serve(ctx context.Context, handler http.Handler, pods []*pod) error {
 		running.Go(func() error { return except(p.ship(ctx), context.Canceled) })
 	}
 	if *listen != "" {
-		fmt.Printf("%[1]s/catalog, %[1]s/locks/, %[1]s/metrics\ncurl -i -X POST -H 'Idempotency-Key: 1' %[1]s/orders/book\n", url)
+		fmt.Printf("%[1]s/catalog, %[1]s/locks/, %[1]s/metrics\ncurl -i -X POST -H 'Customer: ann' -H 'Idempotency-Key: 1' %[1]s/orders/book\n", url)
 		return running.Wait()
 	}
 	err = tour(ctx, url, pods[0].client)

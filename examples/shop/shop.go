@@ -32,6 +32,17 @@ type pod struct {
 // customer returns who has sent a request. A real shop would authenticate it.
 func customer(r *http.Request) string { return r.Header.Get("Customer") }
 
+// identified lets requests without a customer only read. Otherwise their senders would get each other's stored responses.
+func identified(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if customer(r) == "" && r.Method != http.MethodGet && r.Method != http.MethodHead {
+			http.Error(w, "send your name in the header field Customer", http.StatusForbidden)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
 func (p *pod) api() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /catalog", func(w http.ResponseWriter, r *http.Request) {
