@@ -136,7 +136,8 @@ type Result struct {
 
 // Idempotent calls fn and stores its result for the duration keep. If an earlier call with the same name has stored a
 // result, Idempotent returns that instead. Use it for messages that may arrive more than once. For HTTP, use
-// holdfasthttp.Idempotency. For a value in your own store, use [Ensure].
+// holdfasthttp.Idempotency. For a value in your own store, use [Ensure]. If senders choose their own keys, put the
+// sender's account into the name too. Otherwise one account can get the result of another.
 //
 // fn runs under the lock with the given name, and gets the hold's context. If fn fails or panics, the process crashes
 // or the lock is lost, nothing is stored, and the next call runs fn again. The options are those of Locker.TryLock. So

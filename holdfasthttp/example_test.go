@@ -11,6 +11,20 @@ import (
 	"github.com/holdfast-go/holdfast/rquota"
 )
 
+// accountKey is the context key under which authentication stores the account.
+type accountKey struct{}
+
+// accountOf returns the account of a request. Unlike a token, an account stays the same when a client signs in again.
+func accountOf(r *http.Request) string {
+	account, _ := r.Context().Value(accountKey{}).(string)
+	return account
+}
+
+// requestOf returns a request as authentication passes it on.
+func requestOf(account, method, path string) *http.Request {
+	return httptest.NewRequestWithContext(context.WithValue(context.Background(), accountKey{}, account), method, path, nil)
+}
+
 func ExampleRateLimitConfig() {
 	client := open(server.URL())
 	defer client.Close()
@@ -18,13 +32,13 @@ func ExampleRateLimitConfig() {
 	limit, _ := holdfasthttp.RateLimit(client, holdfasthttp.RateLimitConfig{
 		Name:  "search", // each middleware needs its own name
 		Limit: 1, Per: time.Hour, Timeout: time.Minute,
-		Key: func(r *http.Request) string { return r.Header.Get("Authorization") },
+		Key: accountOf,
 	})
 	handler := limit(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 
 	for range 2 {
 		w := httptest.NewRecorder()
-		handler.ServeHTTP(w, httptest.NewRequestWithContext(context.Background(), http.MethodGet, "/", nil))
+		handler.ServeHTTP(w, requestOf("ann", http.MethodGet, "/"))
 		fmt.Println(w.Code, w.Header().Get("RateLimit-Policy"))
 	}
 	// Output:
@@ -43,7 +57,7 @@ func ExampleRateLimitConfig_plans() {
 	plan := "free" // stands for the plan of the authenticated account
 	limit, _ := holdfasthttp.RateLimit(client, holdfasthttp.RateLimitConfig{
 		Name:    "orders", // each middleware needs its own name
-		Key:     func(r *http.Request) string { return r.Header.Get("Authorization") },
+		Key:     accountOf,
 		Limits:  func(*http.Request) []rquota.Limit { return plans[plan] },
 		Timeout: time.Minute,
 	})
@@ -51,7 +65,7 @@ func ExampleRateLimitConfig_plans() {
 
 	for _, plan = range []string{"free", "free", "paid"} {
 		w := httptest.NewRecorder()
-		handler.ServeHTTP(w, httptest.NewRequestWithContext(context.Background(), http.MethodGet, "/", nil))
+		handler.ServeHTTP(w, requestOf("ann", http.MethodGet, "/"))
 		fmt.Println(w.Code, w.Header().Get("RateLimit-Policy"))
 	}
 	// Output:
@@ -65,23 +79,40 @@ func ExampleIdempotencyConfig() {
 	defer client.Close()
 
 	once, _ := holdfasthttp.Idempotency(client, holdfasthttp.IdempotencyConfig{
-		Caller: func(r *http.Request) string { return r.Header.Get("Authorization") },
-		// This is safe if the handler sends 503 only when it has changed nothing.
-		Retryable: func(status int) bool { return status == http.StatusServiceUnavailable },
+		Caller: accountOf, // returns the account that authentication has put into the request's context
+		// Only the handler sends 423. Other code, such as http.TimeoutHandler, can send 503 after the charge.
+		Retryable: func(status int) bool { return status == http.StatusLocked },
 	})
-	orders := 0
-	handler := once(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		orders++
-		fmt.Fprint(w, "order ", orders)
+	charges := 0
+	charge := func(context.Context) error { charges++; return nil }
+	handler := once(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		hold, err := client.Lock("wallet:" + accountOf(r)).TryLock(r.Context()) // or Lock with holdfast.Wait
+		if err != nil {
+			http.Error(w, "try again later", http.StatusLocked) // nothing has changed yet
+			return
+		}
+		defer hold.Unlock(r.Context())
+		if err := charge(hold.Context()); err != nil { // also if the context has ended: silence would allow a second charge
+			http.Error(w, "the outcome is unknown", http.StatusInternalServerError)
+			return
+		}
+		fmt.Fprintln(w, "charge", charges)
 	}))
-
-	for range 2 {
-		r, w := httptest.NewRequestWithContext(context.Background(), http.MethodPost, "/orders", nil), httptest.NewRecorder()
+	pay := func() {
+		r, w := requestOf("ann", http.MethodPost, "/payments"), httptest.NewRecorder()
 		r.Header.Set("Idempotency-Key", `"8e03978e"`)
 		handler.ServeHTTP(w, r)
-		fmt.Printf("%s %q\n", w.Body, w.Header().Get("Idempotent-Replayed"))
+		fmt.Printf("%d replayed=%q %s", w.Code, w.Header().Get("Idempotent-Replayed"), w.Body)
 	}
+
+	busy, _ := client.Lock("wallet:ann").Lock(context.Background())
+	pay()
+	fmt.Println("released:", busy.Unlock(context.Background()) == nil)
+	pay()
+	pay()
 	// Output:
-	// order 1 ""
-	// order 1 "true"
+	// 423 replayed="" try again later
+	// released: true
+	// 200 replayed="" charge 1
+	// 200 replayed="true" charge 1
 }

@@ -36,7 +36,11 @@ type exchange struct {
 
 	rec          *recorder // set if the handler runs
 	storedStatus int       // of the handler's response
+	wroteNothing bool      // the handler's response is the implicit 200
 }
+
+// namePrefix begins both names of a request.
+const namePrefix = "idempotency:"
 
 var (
 	// errRetryable keeps a response from being stored.
@@ -48,11 +52,12 @@ var (
 // serveOnce runs the handler or replays its response.
 func (m *idempotency) serveOnce(w http.ResponseWriter, r *http.Request, key string, body []byte) {
 	caller, path := m.cfg.Caller(r), r.URL.EscapedPath()
-	x := &exchange{idempotency: m, w: w, r: r, body: body, sharedName: "idempotency:" + digest(caller, r.Method, path, key)}
+	x := &exchange{idempotency: m, w: w, r: r, body: body, sharedName: namePrefix + digest(caller, r.Method, path, key)}
 	if r.Context().Value(runningKey(x.sharedName)) != nil { // the middleware is applied twice
 		x.callHandler(r.Context(), w)
 		return
 	}
+	m.warnOfRequest(r, caller)
 	var err error
 	x.payload, err = fingerprintOf(r, body)
 	if err != nil {
@@ -60,7 +65,7 @@ func (m *idempotency) serveOnce(w http.ResponseWriter, r *http.Request, key stri
 		return
 	}
 	x.resource = resourceOf(r, m.next)
-	x.ownName = "idempotency:" + digest(caller, r.Method, path, key, x.resource)
+	x.ownName = namePrefix + digest(caller, r.Method, path, key, x.resource)
 	x.resourceTag, x.payloadTag = tag(key, x.resource), tag(key, x.payload.digest)
 
 	ctx, cancel := withoutDisconnect(context.WithValue(r.Context(), runningKey(x.sharedName), true))
@@ -95,7 +100,7 @@ func (x *exchange) serve(ctx context.Context) {
 			x.failures.logger().Error("holdfast: storing an idempotent response failed; a retry may run the handler again",
 				"method", strings.Clone(x.r.Method), "path", strings.Clone(x.r.URL.EscapedPath()), "name", name, "cause", err)
 		} else if err == nil {
-			x.warnOfStoredFailure(x.storedStatus)
+			x.warnOfStored()
 		}
 		x.rec.send()
 	case errors.Is(err, holdfast.ErrNotAcquired), errors.Is(err, errOtherName):
@@ -153,7 +158,8 @@ func (x *exchange) peek(ctx context.Context, name string) (status result.Status,
 func (x *exchange) record(ctx context.Context) ([]byte, error) {
 	x.rec = newRecorder(x.w, x.cfg.MaxResponseBytes)
 	x.callHandler(ctx, x.rec)
-	if !x.rec.hasWritten() && ctx.Err() != nil { // the implicit 200 would claim a success
+	x.wroteNothing = !x.rec.hasWritten()
+	if x.wroteNothing && ctx.Err() != nil { // the implicit 200 would claim a success
 		refuseFor(x.rec, http.StatusServiceUnavailable, time.Second, "The request was not completed. Retry it with the same key.")
 		return nil, errRetryable
 	}

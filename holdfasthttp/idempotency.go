@@ -7,7 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"sync"
 	"time"
 
 	"github.com/holdfast-go/holdfast"
@@ -18,8 +17,10 @@ import (
 
 // IdempotencyConfig configures [Idempotency]. Caller is required.
 type IdempotencyConfig struct {
-	// Caller identifies the sender of an authenticated request, for example by its account. Callers never see each other's
-	// responses. Return a constant only if all callers may see each other's responses.
+	// Caller returns the account of an authenticated request. Callers never see each other's responses. Don't return a
+	// credential such as the Authorization field, because a retry with a renewed token would run the handler again. Return
+	// a constant only if all callers may see each other's responses. An empty string causes a warning, because it usually
+	// means that authentication hasn't run yet, or hasn't put the account into the request's context.
 	Caller func(*http.Request) string
 	// Required refuses POST and PATCH requests without a key. By default they are served as usual.
 	Required bool
@@ -31,11 +32,12 @@ type IdempotencyConfig struct {
 	MaxResponseBytes int64
 	// Retryable reports whether a status means that the request had no effect. Such a response is not stored, so a retry
 	// runs the handler again. By default every response is stored, errors too, because a 503 may follow a side effect.
-	// The first 429, 503 or 504 that is stored then causes a warning. Return true only for a status that the handler sends
-	// before it has changed anything, or after a rollback.
+	// The first 423, 429, 503 or 504 that is stored then causes a warning. Return true only for a status that is sent
+	// before anything has changed, or after a rollback, such as 423 for a lock that wasn't acquired. 503 is rarely safe:
+	// http.TimeoutHandler, the timeouts of frameworks and failed gRPC calls can cause it after a side effect.
 	Retryable func(status int) bool
 	// Log receives the failures to check a key, at most one per second, every failure to store a response, and warnings
-	// about this configuration. The default is slog.Default.
+	// about this configuration and its use, each once. The default is slog.Default.
 	Log *slog.Logger
 }
 
@@ -51,8 +53,13 @@ const (
 //
 // The handler runs again if no response is stored: after a panic, a crash, a lost lock or a Retryable status, and after
 // Keep has passed or Redis has lost its data. It also runs again if it has returned without a response after its
-// context had ended, for example at the request's deadline. Where that is unacceptable, also record the key in the
-// handler's transaction.
+// context had ended, for example at the request's deadline or after Shutdown. So a handler that may have changed
+// something must reply with 500 instead. Where a second run is unacceptable, also record the key in the handler's
+// transaction.
+//
+// The handler must write its whole response to the writer that it is given, before it returns. If it writes nothing and
+// its context hasn't ended, an empty 200 is stored, with a warning. The usual adapters of web frameworks cause that, so
+// use those in the [guide to frameworks].
 //
 // If Redis fails after the handler has run, the caller still gets the handler's response, but up to the command timeout
 // later. The holdfast client keeps trying to store the response in the background, for at most a lease.
@@ -62,6 +69,10 @@ const (
 // a 1xx status. Header fields that outer middleware has set aren't stored, so a replay has the values that it sets for
 // the retry. A field that it sets while the handler runs, such as the cookie of a saved session, is only in the first
 // response.
+//
+// Acquire locks and permits inside Idempotency, not in outer middleware. The handler's context isn't canceled if an
+// outer lock or permit is lost, or its AtMost passes, so the handler would go on without it. An outer lock causes a
+// warning, but an outer permit doesn't.
 //
 // Following [The Idempotency-Key HTTP Header Field], a request gets:
 //
@@ -80,6 +91,7 @@ const (
 // Idempotency returns ErrInvalid if client is nil or the configuration is invalid.
 //
 // [The Idempotency-Key HTTP Header Field]: https://datatracker.ietf.org/doc/draft-ietf-httpapi-idempotency-key-header/
+// [guide to frameworks]: https://github.com/holdfast-go/holdfast/blob/main/docs/guide/frameworks.md
 func Idempotency(client *holdfast.Client, cfg IdempotencyConfig) (Middleware, error) {
 	cfg.Keep = cmp.Or(cfg.Keep, defaultKeep)
 	cfg.MaxRequestBytes, cfg.MaxResponseBytes = cmp.Or(cfg.MaxRequestBytes, defaultMaxBytes), cmp.Or(cfg.MaxResponseBytes, defaultMaxBytes)
@@ -92,17 +104,16 @@ func Idempotency(client *holdfast.Client, cfg IdempotencyConfig) (Middleware, er
 		return nil, errs.Invalid("Idempotency: MaxRequestBytes and MaxResponseBytes must not be negative")
 	}
 	result.ServicesOf(client).Setup.CheckUnitTo(cfg.Log, core.KeepTime, cfg.Keep)
-	failures, storedFailure := &failureLog{log: cfg.Log}, new(sync.Once)
-	return func(next http.Handler) http.Handler { return &idempotency{client, cfg, failures, storedFailure, next} }, nil
+	failures, mistakes := &failureLog{log: cfg.Log}, &mistakeLog{log: cfg.Log}
+	return func(next http.Handler) http.Handler { return &idempotency{client, cfg, failures, mistakes, next} }, nil
 }
 
 type idempotency struct {
 	client   *holdfast.Client
 	cfg      IdempotencyConfig
 	failures *failureLog
-	// storedFailure limits warnOfStoredFailure to one line.
-	storedFailure *sync.Once
-	next          http.Handler
+	mistakes *mistakeLog
+	next     http.Handler
 }
 
 func (m *idempotency) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -119,17 +130,6 @@ func (m *idempotency) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if body, ok := m.readBody(w, r); ok {
 			m.serveOnce(w, r, key, body)
 		}
-	}
-}
-
-// warnOfStoredFailure warns once if a response that invites a retry was stored, and no Retryable has decided that.
-func (m *idempotency) warnOfStoredFailure(status int) {
-	invitesRetry := status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable || status == http.StatusGatewayTimeout
-	if invitesRetry && m.cfg.Retryable == nil {
-		m.storedFailure.Do(func() {
-			m.failures.logger().Warn("holdfast: a temporary failure was stored, so every retry gets it; "+
-				"set IdempotencyConfig.Retryable if this status means that the request had no effect", "status", status, "keep", m.cfg.Keep)
-		})
 	}
 }
 

@@ -1,6 +1,7 @@
 package holdfasthttp_test
 
 import (
+	"cmp"
 	"crypto/rand"
 	"io"
 	"net/http"
@@ -36,7 +37,7 @@ func connect(t *testing.T, url string) *holdfast.Client {
 	return c
 }
 
-func user(r *http.Request) string { return r.Header.Get("User") }
+func user(r *http.Request) string { return cmp.Or(r.Header.Get("User"), "ann") }
 
 // reply is a response with its body.
 type reply struct {

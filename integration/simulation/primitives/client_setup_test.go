@@ -73,7 +73,7 @@ func acquisitions(inputs map[string]input[time.Duration], name string, with func
 
 func noResult(context.Context) ([]byte, error) { return nil, nil }
 
-func anyCaller(*http.Request) string { return "" }
+func anyCaller(*http.Request) string { return "anyone" }
 
 func serve(middleware holdfasthttp.Middleware, err error) error {
 	if err == nil {

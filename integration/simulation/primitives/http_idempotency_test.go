@@ -146,7 +146,7 @@ func TestStoredTemporaryFailureIsLoggedOnce(t *testing.T) {
 		warnings  int
 	}
 	playEach(t, 1, map[string]response{
-		"429": {status: 429, warnings: 1}, "503": {status: 503, warnings: 1}, "504": {status: 504, warnings: 1},
+		"423": {status: 423, warnings: 1}, "429": {status: 429, warnings: 1}, "503": {status: 503, warnings: 1}, "504": {status: 504, warnings: 1},
 		"201": {status: 201}, "500": {status: 500},
 		"decided": {status: 503, retryable: func(int) bool { return false }},
 	}, func(s scene, want response) {
@@ -158,6 +158,7 @@ func TestStoredTemporaryFailureIsLoggedOnce(t *testing.T) {
 			handler.ServeHTTP(w, r)
 			require.Equal(s, want.status, w.Code)
 		}
-		require.Len(s, s.logged("Retryable"), want.warnings)
+		require.Len(s, s.logged("a temporary failure was stored"), want.warnings)
+		require.Len(s, s.logged("make only 423 Retryable"), want.warnings)
 	})
 }
