@@ -372,6 +372,7 @@ func testRefusedSubscription(t *testing.T, given ...string) {
 	require.ErrorIs(t, check.Err, holdfast.ErrDenied)
 	require.NotContains(t, check.Err.Error()+log.String(), "pa55word")
 
+	require.Contains(t, check.Advice, "append those rules to the user's line in its configuration or aclfile")
 	rules := regexp.MustCompile(`ACL SETUSER watcher ([^,]*),`).FindStringSubmatch(check.Advice)
 	require.NotNil(t, rules, check.Advice)
 	require.NoError(t, admin.ACLSetUser(t.Context(), "watcher", strings.Fields(rules[1])...).Err())

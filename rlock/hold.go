@@ -167,7 +167,8 @@ func (h *Hold) checkUnit(what string, d time.Duration) {
 //   - ErrInvalid if the client has other holds of the lock, such as re-entries, or if the hold has the option [AtMost].
 //     Detach also returns ErrInvalid for a lock whose members belong to several clients, such as a QuorumLock.
 //   - ErrNotHeld if the hold has ended.
-//   - ErrDenied, ErrUnavailable, ErrClosed. Detach leaves the hold as it was.
+//   - ErrDenied, ErrUnavailable. Detach leaves the hold as it was.
+//   - ErrClosed. Don't rely on the hold: a closed client doesn't renew the lock, so the lock expires with its lease.
 //   - ErrUncertain if Redis doesn't reply within the command timeout. If too few replicas acknowledge the handle in
 //     that time, the error matches both ErrUncertain and ErrNotReplicated. In either case the hold has ended, and the
 //     lock is released in the background.

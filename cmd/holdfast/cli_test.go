@@ -85,6 +85,7 @@ func TestHelpAndVersion(t *testing.T) {
 		"--version":      "holdfast (devel), library",
 		"ls --version":   "holdfast (devel), library",
 		"run -h":         "76     the lock was lost",
+		"help run":       "trap 'exit 130' INT",
 		"demo --help":    "--json",
 		"ls --help":      "Exit code",
 		"inspect --help": "Exit code",

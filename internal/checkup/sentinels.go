@@ -110,7 +110,8 @@ func checkSubscriptions(all []sentinelAnswer) []Check {
 	} else { // Redis refuses to add a channel to a user that has all channels
 		grant += ", with " + channels + " unless the user has all channels"
 	}
-	return []Check{problem(Rights, Failed, err, "on every sentinel, run "+grant+", add that to its configuration, and restart the clients")}
+	advice := "on every sentinel, run " + grant + ", append those rules to the user's line in its configuration or aclfile, and restart the clients"
+	return []Check{problem(Rights, Failed, err, advice)}
 }
 
 // checkAgreement fails if the sentinels name different primaries. A client believes the first sentinel that answers, so the
