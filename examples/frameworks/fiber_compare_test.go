@@ -31,6 +31,9 @@ func fiberService(handler http.HandlerFunc) service {
 }
 
 func TestFiberRepliesAsWithoutTheMiddleware(t *testing.T) {
+	replyWith := func(status int) http.HandlerFunc {
+		return func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "failed", status) }
+	}
 	for name, c := range map[string]struct {
 		handler http.HandlerFunc
 		want    outcome
@@ -42,11 +45,11 @@ func TestFiberRepliesAsWithoutTheMiddleware(t *testing.T) {
 			w.WriteHeader(http.StatusCreated)
 			fmt.Fprintln(w, string(body), err)
 		}, outcome{201, 1}},
-		"402":        {func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "declined", 402) }, outcome{402, 1}},
-		"503":        {func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no reply", 503) }, outcome{503, 1}},
-		"423":        {func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "busy", 423) }, outcome{423, 2}},
-		"only a 204": {func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(204) }, outcome{204, 1}},
-		"a redirect": {func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/receipt", 303) }, outcome{303, 1}},
+		"402":        {replyWith(http.StatusPaymentRequired), outcome{402, 1}},
+		"503":        {replyWith(http.StatusServiceUnavailable), outcome{503, 1}},
+		"423":        {replyWith(http.StatusLocked), outcome{423, 2}},
+		"only a 204": {func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }, outcome{204, 1}},
+		"a redirect": {http.RedirectHandler("/receipt", http.StatusSeeOther).ServeHTTP, outcome{303, 1}},
 		"a panic":    {func(http.ResponseWriter, *http.Request) { panic("broken") }, outcome{500, 2}},
 	} {
 		t.Run(name, func(t *testing.T) {
