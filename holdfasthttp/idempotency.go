@@ -67,8 +67,8 @@ const (
 // The handler's context keeps the request's deadline. It is canceled if the lock is lost or the holdfast client shuts
 // down, but not when the HTTP client disconnects. The response is buffered, so the handler can't flush, hijack or send
 // a 1xx status. Header fields that outer middleware has set aren't stored, so a replay has the values that it sets for
-// the retry. A field that it sets while the handler runs, such as the cookie of a saved session, is only in the first
-// response.
+// the retry. A field that it sets on its own writer while the handler runs, as gin-contrib/sessions does with its
+// cookie, is only in the first response.
 //
 // Acquire locks and permits inside Idempotency, not in outer middleware. The handler's context isn't canceled if an
 // outer lock or permit is lost, or its AtMost passes, so the handler would go on without it. An outer lock causes a

@@ -58,6 +58,13 @@ func TestFirstResponseKeepsWhatWasSetOnTheOuterWriterMeanwhile(t *testing.T) {
 			},
 			first: []string{"session"},
 		},
+		"copied and extended": {
+			handle: func(outer, own http.Header) {
+				outer.Add(name, "session")
+				own[name] = []string{"session", "cart"}
+			},
+			first: []string{"session", "cart"}, replay: []string{"cart"},
+		},
 	} {
 		for _, maxBytes := range []int64{0, 1} { // with 1, the response is sent while the handler runs, and isn't stored
 			t.Run(fmt.Sprint(title, "/", maxBytes), func(t *testing.T) {
@@ -83,4 +90,23 @@ func TestFirstResponseKeepsWhatWasSetOnTheOuterWriterMeanwhile(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestFieldThatBothWritersSetHasTheHandlersValue(t *testing.T) {
+	t.Parallel()
+	outers := make(chan http.Header, 2)
+	inner := idempotent(t, holdfasthttp.IdempotencyConfig{}, func(w http.ResponseWriter, _ *http.Request) {
+		outer := <-outers
+		outer.Set("Location", "/login")
+		outer.Set("Vary", "Cookie")
+		w.Header().Set("Location", "/receipt")
+		w.Header()["Date"] = nil // suppresses the server's field
+		w.WriteHeader(http.StatusCreated)
+	})
+	send := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		outers <- w.Header()
+		inner.ServeHTTP(w, r)
+	}))
+	require.Equal(t, http.Header{"Location": {"/receipt"}, "Vary": {"Cookie"}, "Content-Length": {"0"}}, send("POST /", "", key).header)
+	require.Equal(t, http.Header{"Location": {"/receipt"}, "Idempotent-Replayed": {"true"}, "Content-Length": {"0"}}, send("POST /", "", key).header)
 }

@@ -99,11 +99,17 @@ func (r *recorder) WriteHeader(status int) {
 		}
 	}
 	for name, values := range r.header {
-		if hasField(r.before, name, values) || hasField(r.client.Header(), name, values) { // unchanged, or copied from there
+		if before, ok := r.before[name]; ok && slices.Equal(values, before) {
 			continue
 		}
+		// If both writers have changed a field, the handler's values win, because most fields allow only one value.
+		// But cookies are independent, so the handler's cookies are added to those that were set meanwhile.
+		outer := r.client.Header()[name]
+		if name == "Set-Cookie" && !hasPrefix(values, outer) {
+			outer = r.before[name]
+		}
 		fields := r.resp.Header
-		if outer := r.before[name]; len(values) > 0 && len(values) >= len(outer) && slices.Equal(values[:len(outer)], outer) {
+		if len(values) > 0 && hasPrefix(values, outer) {
 			fields, values = r.resp.Appended, values[len(outer):]
 		}
 		fields[name] = slices.Clone(values)
@@ -111,10 +117,8 @@ func (r *recorder) WriteHeader(status int) {
 	}
 }
 
-// hasField reports whether header has a field with exactly these values.
-func hasField(header http.Header, name string, values []string) bool {
-	found, ok := header[name]
-	return ok && slices.Equal(found, values)
+func hasPrefix(values, prefix []string) bool {
+	return len(values) >= len(prefix) && slices.Equal(values[:len(prefix)], prefix)
 }
 
 func (r *recorder) countField(name string, values []string) {
