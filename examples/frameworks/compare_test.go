@@ -30,13 +30,24 @@ type reply struct {
 	body   string
 }
 
-// send sends a request of Ann with the idempotency key "1", and reports whether the response is a replay.
-func send(t *testing.T, method, url string) (got reply, isReplayed bool) {
+// annsRequest returns a request of Ann with the idempotency key "1".
+func annsRequest(t *testing.T, method, url, body string) *http.Request {
 	t.Helper()
-	request, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(`{"amount":30}`))
+	request, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
 	require.NoError(t, err)
 	request.Header = http.Header{"Authorization": {"Bearer old"}, "Idempotency-Key": {"1"}, "Content-Type": {"application/json"}}
 	request.Close = true // the transport would resend a request with a key if a reused connection failed
+	return request
+}
+
+// send sends a payment of Ann, and reports whether the response is a replay.
+func send(t *testing.T, method, url string) (got reply, isReplayed bool) {
+	t.Helper()
+	return roundTrip(t, annsRequest(t, method, url, `{"amount":30}`))
+}
+
+func roundTrip(t *testing.T, request *http.Request) (got reply, isReplayed bool) {
+	t.Helper()
 	response, err := http.DefaultTransport.RoundTrip(request)
 	require.NoError(t, err)
 	defer response.Body.Close()

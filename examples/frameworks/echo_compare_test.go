@@ -104,3 +104,18 @@ func TestEchoOuterMiddlewareSeesTheError(t *testing.T) {
 	send(t, http.MethodPost, url+"/orders/42")
 	require.Equal(t, "declined true", <-seen)
 }
+
+func TestEchoStreamsWhatIsNotRecorded(t *testing.T) {
+	received := make(chan struct{})
+	url := echoService(func(c *echo.Context) error {
+		c.Response().WriteHeader(http.StatusOK)
+		err := http.NewResponseController(c.Response()).Flush()
+		<-received
+		return err
+	})(t, quietOnce(t, holdfasttest.New(t)), func() {})
+	response, err := http.DefaultTransport.RoundTrip(annsRequest(t, http.MethodGet, url+"/orders/42", "")) // blocks until the flush
+	close(received)
+	require.NoError(t, err)
+	defer response.Body.Close()
+	require.Equal(t, http.StatusOK, response.StatusCode)
+}

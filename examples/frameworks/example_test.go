@@ -24,14 +24,14 @@ const (
 	maxStream = time.Minute
 )
 
-// ginLockOrder returns gin middleware that locks the order for the handlers after it. With Idempotency, register it after
-// ginMiddleware.
-func ginLockOrder(client *holdfast.Client) gin.HandlerFunc {
+// ginLockOrder returns gin middleware that locks the order for the handlers after it. It replies with busyStatus if it
+// doesn't get the lock. That is usually 503. With Idempotency, pass 423, and register it after ginMiddleware.
+func ginLockOrder(client *holdfast.Client, busyStatus int) gin.HandlerFunc {
 	return func(c *gin.Context) {
 		ctx := c.Request.Context()
 		hold, err := client.Lock("order:"+c.Param("id")).Lock(ctx, holdfast.Wait(maxWait))
 		if err != nil {
-			c.AbortWithStatus(http.StatusLocked) // Idempotency can make 423 Retryable, but not 503
+			c.AbortWithStatus(busyStatus)
 			return
 		}
 		defer hold.Unlock(ctx)
@@ -100,7 +100,7 @@ func Example_gin() {
 	}
 	gin.SetMode(gin.ReleaseMode)
 	router := gin.New()
-	router.POST("/orders/:id", sessions, ginLockOrder(client), func(c *gin.Context) {
+	router.POST("/orders/:id", sessions, ginLockOrder(client, http.StatusServiceUnavailable), func(c *gin.Context) {
 		fmt.Println("c.Request.Context() re-enters:", ship(c.Request.Context(), client, c.Param("id")) == nil)
 		fmt.Println("c re-enters:", ship(c, client, c.Param("id")) == nil)
 	})

@@ -18,6 +18,9 @@ import (
 // fiberHandler mounts h, such as once(handler), in fiber 3. Unlike adaptor.HTTPHandler, it gives h the context that
 // fiber's middleware has set with c.SetContext. The route's parameters are in r.PathValue.
 //
+// If requests can be multipart forms, set DisablePreParseMultipartForm. Otherwise fiber rebuilds the body in a random
+// order, and Idempotency refuses a retry with 422.
+//
 // Don't use adaptor.HTTPMiddleware for Idempotency, because it runs the fiber handler after the middleware has returned.
 func fiberHandler(h http.Handler) fiber.Handler {
 	return func(c fiber.Ctx) error {
@@ -57,14 +60,14 @@ func fiberPayments(client *holdfast.Client, once holdfasthttp.Middleware, charge
 		switch err := charge(hold.Context()); {
 		case errors.Is(err, errDeclined):
 			http.Error(w, "declined", http.StatusPaymentRequired)
-		case err != nil: // also if the context has ended: silence could allow a second charge
+		case err != nil: // also if the context has ended: without a response, the retry could charge again
 			http.Error(w, "the outcome is unknown", http.StatusInternalServerError)
 		default:
 			w.WriteHeader(http.StatusCreated)
 			fmt.Fprint(w, "paid")
 		}
 	})
-	app := fiber.New()
+	app := fiber.New(fiber.Config{DisablePreParseMultipartForm: true})
 	app.Post("/orders/:id", fiberAuthenticate, fiberHandler(once(pay)))
 	return app
 }

@@ -1,17 +1,23 @@
 package frameworks_test
 
 import (
+	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"log"
+	"mime/multipart"
 	"net/http"
+	"strconv"
 	"testing"
 
 	"github.com/gofiber/fiber/v3"
 	recoverer "github.com/gofiber/fiber/v3/middleware/recover"
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/holdfasthttp"
+	"github.com/holdfast-go/holdfast/holdfasttest"
 )
 
 func fiberService(handler http.HandlerFunc) service {
@@ -55,5 +61,23 @@ func TestFiberRepliesAsWithoutTheMiddleware(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			requireSameReplies(t, fiberService(c.handler), http.MethodPost, "/orders/42", c.want)
 		})
+	}
+}
+
+// With 50 fields, two random orders are never the same.
+func TestFiberReplaysAMultipartForm(t *testing.T) {
+	var body bytes.Buffer
+	form := multipart.NewWriter(&body)
+	for i := range 50 {
+		require.NoError(t, form.WriteField(strconv.Itoa(i), "value"))
+	}
+	require.NoError(t, form.Close())
+	client := holdfasttest.New(t)
+	url := listenFiber(t, fiberPayments(client, quietOnce(t, client), func(context.Context) error { return nil }))
+	for range 3 {
+		request := annsRequest(t, http.MethodPost, url+"/orders/42", body.String())
+		request.Header.Set("Content-Type", form.FormDataContentType())
+		got, _ := roundTrip(t, request)
+		require.Equal(t, http.StatusCreated, got.status)
 	}
 }

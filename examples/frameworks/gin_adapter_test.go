@@ -17,13 +17,15 @@ import (
 // handlers of NoRoute and NoMethod.
 //
 // Register middleware that renders c.Errors after this one. Idempotency can't store what outer middleware writes, so an
-// error that still has no response becomes a 500.
+// error that still has no response becomes a 500. Register gin-contrib/timeout after this one too, because that
+// middleware would read c from another goroutine while this one changes it.
 func ginMiddleware(m holdfasthttp.Middleware) gin.HandlerFunc {
 	return func(c *gin.Context) {
 		if c.FullPath() == "" { // gin writes its 404 and 405 after all middleware has returned
 			return
 		}
 		request, writer := c.Request, c.Writer
+		defaultStatus := writer.Status()
 		isServed := false
 		m(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			isServed = true
@@ -32,11 +34,11 @@ func ginMiddleware(m holdfasthttp.Middleware) gin.HandlerFunc {
 				return
 			}
 			defer func() { c.Request, c.Writer = request, writer }()
-			inner := &ginWriter{ResponseWriter: writer, to: w, size: notWritten}
+			inner := &ginWriter{ResponseWriter: writer, to: w, defaultStatus: defaultStatus, size: notWritten}
 			earlierErrors := len(c.Errors)
 			c.Request, c.Writer = r, inner
 			c.Next()
-			if inner.status == 0 && len(c.Errors) > earlierErrors { // silence would be stored as 200
+			if inner.status == 0 && len(c.Errors) > earlierErrors { // an empty 200 would be stored
 				inner.WriteHeader(http.StatusInternalServerError)
 			}
 			if inner.status != 0 { // c.Status only sets the status
@@ -53,20 +55,24 @@ func ginMiddleware(m holdfasthttp.Middleware) gin.HandlerFunc {
 // status until the first write.
 type ginWriter struct {
 	gin.ResponseWriter
-	to     http.ResponseWriter
-	status int // 0 until the handler sets it
-	size   int // of the body, or notWritten
+	to            http.ResponseWriter
+	defaultStatus int // 200, unless outer middleware has called c.Status
+	status        int // 0 until the handler sets it
+	size          int // of the body, or notWritten
 }
 
 const notWritten = -1
 
 func (w *ginWriter) Header() http.Header               { return w.to.Header() }
 func (w *ginWriter) Unwrap() http.ResponseWriter       { return w.to } // for http.ResponseController
-func (w *ginWriter) Status() int                       { return cmp.Or(w.status, w.ResponseWriter.Status()) }
+func (w *ginWriter) Status() int                       { return cmp.Or(w.status, w.defaultStatus) }
 func (w *ginWriter) Size() int                         { return w.size }
 func (w *ginWriter) Written() bool                     { return w.size != notWritten }
 func (w *ginWriter) WriteString(s string) (int, error) { return w.Write([]byte(s)) }
 func (w *ginWriter) Flush()                            { w.WriteHeaderNow() } // the response is buffered
+
+// CloseNotify reports no hang-up. Otherwise c.Stream would stop, and the retry would get a part of the response.
+func (w *ginWriter) CloseNotify() <-chan bool { return nil }
 
 func (w *ginWriter) WriteHeader(status int) {
 	if status > 0 && !w.Written() {
@@ -101,11 +107,11 @@ func ginAuthenticate(c *gin.Context) {
 // ginPayments authenticates first, then applies Idempotency, and locks last.
 func ginPayments(client *holdfast.Client, once holdfasthttp.Middleware, charge func(context.Context) error) *gin.Engine {
 	router := gin.New()
-	router.POST("/orders/:id", ginAuthenticate, ginMiddleware(once), ginLockOrder(client), func(c *gin.Context) {
+	router.POST("/orders/:id", ginAuthenticate, ginMiddleware(once), ginLockOrder(client, http.StatusLocked), func(c *gin.Context) {
 		switch err := charge(c.Request.Context()); {
 		case errors.Is(err, errDeclined):
 			c.String(http.StatusPaymentRequired, "declined")
-		case err != nil: // also if the context has ended: silence could allow a second charge
+		case err != nil: // also if the context has ended: without a response, the retry could charge again
 			c.String(http.StatusInternalServerError, "the outcome is unknown")
 		default:
 			c.String(http.StatusCreated, "paid")

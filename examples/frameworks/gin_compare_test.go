@@ -53,15 +53,16 @@ func TestGinRepliesAsWithoutTheMiddleware(t *testing.T) {
 			c.SetCookieData(&http.Cookie{Name: "cart", Value: "1"})
 			c.JSON(http.StatusCreated, gin.H{"order": c.Param("id"), "amount": payment.Amount})
 		}, outcome{201, 1}},
-		"402":           {func(c *gin.Context) { c.AbortWithStatusJSON(402, gin.H{"error": "declined"}) }, outcome{402, 1}},
-		"503":           {func(c *gin.Context) { c.AbortWithStatus(503) }, outcome{503, 1}},
-		"423":           {func(c *gin.Context) { c.AbortWithStatus(423) }, outcome{423, 2}},
-		"only a 200":    {func(c *gin.Context) { c.Status(200) }, outcome{200, 1}},
-		"only a 204":    {func(c *gin.Context) { c.Status(204) }, outcome{204, 1}},
-		"a redirect":    {func(c *gin.Context) { c.Redirect(303, "/receipt") }, outcome{303, 1}},
-		"a late status": {func(c *gin.Context) { c.Status(202); c.Header("Late", "1"); c.String(201, "paid") }, outcome{201, 1}},
-		"a panic":       {func(*gin.Context) { panic("broken") }, outcome{500, 2}},
-		"an error":      {ginFail, outcome{402, 1}},
+		"402":                     {func(c *gin.Context) { c.AbortWithStatusJSON(402, gin.H{"error": "declined"}) }, outcome{402, 1}},
+		"503":                     {func(c *gin.Context) { c.AbortWithStatus(503) }, outcome{503, 1}},
+		"423":                     {func(c *gin.Context) { c.AbortWithStatus(423) }, outcome{423, 2}},
+		"only a 200":              {func(c *gin.Context) { c.Status(200) }, outcome{200, 1}},
+		"only a 204":              {func(c *gin.Context) { c.Status(204) }, outcome{204, 1}},
+		"a redirect":              {func(c *gin.Context) { c.Redirect(303, "/receipt") }, outcome{303, 1}},
+		"a late status":           {func(c *gin.Context) { c.Status(202); c.Header("Late", "1"); c.String(201, "paid") }, outcome{201, 1}},
+		"a status after the body": {func(c *gin.Context) { c.String(201, "paid"); c.Status(500); fmt.Fprint(c.Writer, c.Writer.Status()) }, outcome{201, 1}},
+		"a panic":                 {func(*gin.Context) { panic("broken") }, outcome{500, 2}},
+		"an error":                {ginFail, outcome{402, 1}},
 		"a flush": {func(c *gin.Context) {
 			c.SSEvent("step", 1)
 			c.Writer.Flush()
@@ -83,6 +84,10 @@ func TestGinRepliesAsWithoutTheMiddleware(t *testing.T) {
 	t.Run("a status of outer middleware", func(t *testing.T) {
 		start := ginService(func(c *gin.Context) { c.Status(202) }, func(c *gin.Context) { fmt.Fprint(c.Writer, "queued") })
 		requireSameReplies(t, start, http.MethodPost, "/orders/42", outcome{202, 1})
+	})
+	t.Run("a status and an error", func(t *testing.T) {
+		start := ginService(ginOuterField, ginFail, func(c *gin.Context) { c.Status(402) })
+		requireSameReplies(t, start, http.MethodPost, "/orders/42", outcome{402, 1})
 	})
 	t.Run("an unknown route", func(t *testing.T) {
 		requireSameReplies(t, ginService(ginOuterField), http.MethodPost, "/unknown", outcome{404, 0})
@@ -140,4 +145,37 @@ func TestGinSessionIsOnlyInTheFirstReply(t *testing.T) {
 	retry, _ := send(t, http.MethodPost, url)
 	control.header.Del("Set-Cookie")
 	require.Equal(t, control, retry)
+}
+
+func TestGinHandlerThatGivesUpWithoutAResponseIsNoSuccess(t *testing.T) {
+	client := holdfasttest.New(t)
+	url := ginService(ginOuterField, func(c *gin.Context) {
+		_, err := client.Lock(client.Holds()[0].Name).ForceUnlock(t.Context()) // cancels the context, as a deadline does
+		assert.NoError(t, err)
+		<-c.Request.Context().Done()
+	})(t, quietOnce(t, client), func() {})
+	got, _ := send(t, http.MethodPost, url+"/orders/42")
+	require.Equal(t, http.StatusServiceUnavailable, got.status)
+}
+
+// hungUpWriter is the writer of a client that has hung up.
+type hungUpWriter struct{ gin.ResponseWriter }
+
+func (hungUpWriter) CloseNotify() <-chan bool {
+	gone := make(chan bool)
+	close(gone)
+	return gone
+}
+
+func TestGinStreamIsStoredWholeAfterAHangUp(t *testing.T) {
+	url := ginService(func(c *gin.Context) { c.Writer = hungUpWriter{c.Writer} }, func(c *gin.Context) {
+		c.Stream(func(w io.Writer) bool {
+			fmt.Fprint(w, "the whole stream")
+			return false
+		})
+	})(t, quietOnce(t, holdfasttest.New(t)), func() {})
+	for range 2 {
+		got, _ := send(t, http.MethodPost, url+"/orders/42")
+		require.Equal(t, "the whole stream", got.body)
+	}
 }

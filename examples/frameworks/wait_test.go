@@ -27,9 +27,9 @@ func TestRequestGivesUpWhenItsWaitEnds(t *testing.T) {
 	}{
 		"gin": {func(client *holdfast.Client, work func()) http.Handler {
 			router := gin.New()
-			router.POST("/orders/:id", ginLockOrder(client), func(*gin.Context) { work() })
+			router.POST("/orders/:id", ginLockOrder(client, http.StatusServiceUnavailable), func(*gin.Context) { work() })
 			return router
-		}, http.StatusLocked, ""},
+		}, http.StatusServiceUnavailable, ""},
 		"fiber": {func(client *holdfast.Client, work func()) http.Handler {
 			app := fiber.New()
 			app.Post("/orders/:id", fiberLockOrder(client), func(fiber.Ctx) { work() })
