@@ -92,7 +92,7 @@ func ExampleIdempotencyConfig() {
 			return
 		}
 		defer hold.Unlock(r.Context())
-		if err := charge(hold.Context()); err != nil { // also if the context has ended: silence would allow a second charge
+		if err := charge(hold.Context()); err != nil { // also if the context has ended: without a response, the retry could charge again
 			http.Error(w, "the outcome is unknown", http.StatusInternalServerError)
 			return
 		}

@@ -54,8 +54,8 @@ const (
 // The handler runs again if no response is stored: after a panic, a crash, a lost lock or a Retryable status, and after
 // Keep has passed or Redis has lost its data. It also runs again if it has returned without a response after its
 // context had ended, for example at the request's deadline or after Shutdown. So a handler that may have changed
-// something must reply with 500 instead. Where a second run is unacceptable, also record the key in the handler's
-// transaction.
+// something must reply with 500 instead. Stop the HTTP server before Shutdown, which waits only one command timeout for
+// a handler's response. Where a second run is unacceptable, also record the key in the handler's transaction.
 //
 // The handler must write its whole response to the writer that it is given, before it returns. If it writes nothing and
 // its context hasn't ended, an empty 200 is stored, with a warning. The usual adapters of web frameworks cause that, so

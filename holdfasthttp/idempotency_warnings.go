@@ -26,7 +26,7 @@ var (
 		"outer middleware has acquired a lock, and Idempotency doesn't pass on the cancellation of the request's context",
 		"acquire locks and permits inside Idempotency; see docs/guide/patterns.md#run-a-request-once",
 	}
-	storedSilence = mistake{
+	storedEmptyResponse = mistake{
 		"holdfast: a handler wrote no response, so an empty 200 was stored and every retry gets it",
 		"a framework's adapter may write the response to another writer, or after the handler has returned",
 		"use an adapter from docs/guide/frameworks.md; if the empty 200 is intended, call WriteHeader",
@@ -78,7 +78,7 @@ func (m *idempotency) warnOfRequest(r *http.Request, caller string) {
 func (x *exchange) warnOfStored() {
 	switch status := x.storedStatus; {
 	case x.wroteNothing:
-		x.mistakes.add(storedSilence, x.r)
+		x.mistakes.add(storedEmptyResponse, x.r)
 	case invitesRetry(status) && x.cfg.Retryable == nil:
 		x.mistakes.add(storedFailure, x.r, slog.Int("status", status), slog.Duration("keep", x.cfg.Keep))
 	}

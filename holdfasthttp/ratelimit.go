@@ -25,10 +25,14 @@ type RateLimitConfig struct {
 	Per   time.Duration
 	// Key returns the key that a request counts against, such as its account. Requests with an empty key share one limit.
 	//
-	// To limit by address, don't return r.RemoteAddr as it is, because each connection has another port. Remove the port
-	// with netip.ParseAddrPort. Behind your own proxy, take the last entry of the last X-Forwarded-For field instead,
-	// because a client can forge the earlier entries. Then call Unmap on the address. If it is still an IPv6 address,
-	// return its /64 prefix, because one client can use that whole range.
+	// To limit by address, don't return r.RemoteAddr as it is, because each connection has another port:
+	//
+	//   - Remove the port with netip.ParseAddrPort.
+	//   - Behind your own proxy, take the last entry of the last X-Forwarded-For field instead, because a client can forge
+	//     the earlier entries. Skip one entry for each further proxy of yours. Trim the entry's spaces, and parse it with
+	//     netip.ParseAddr.
+	//   - Call Unmap on the address. If it is still an IPv6 address, return its /64 prefix, because one client can use that
+	//     whole range.
 	Key func(*http.Request) string
 	// Name is the name of the policy in the response's header fields, and is part of the keys in Redis. Middleware with
 	// the same Name, Limit and Per shares its counts, so give each middleware its own Name unless you want that. If

@@ -21,8 +21,9 @@ const HandleKind = "permit"
 //
 // If the permit has already ended, Detach returns ErrNotHeld, which also matches ErrLost if it was lost.
 // It returns ErrInvalid if the permit has the option holdfast.AtMost.
-// If the error matches ErrClosed, don't rely on the permit: a closed client doesn't renew it, so it expires with its
-// lease. Otherwise the permit is held as before after ErrUncertain, ErrNotReplicated, ErrUnavailable or ErrDenied.
+// After ErrUncertain, ErrNotReplicated, ErrUnavailable or ErrDenied, the permit is held as before, unless the error also
+// matches ErrClosed. After ErrClosed, don't rely on the permit: a closed client doesn't renew it, so it expires with its
+// lease.
 func (p *Permit) Detach() (handle string, err error) {
 	g := p.grant
 	if g.checkEnded() != nil {

@@ -108,7 +108,7 @@ func checkSubscriptions(all []sentinelAnswer) []Check {
 	if channels := "&" + strings.Join(failoverChannels, " &"); strings.Contains(refusing[0].refusal.Error(), "channel") {
 		grant += " " + channels
 	} else { // Redis refuses to add a channel to a user that has all channels
-		grant += ", with " + channels + " unless the user has all channels"
+		grant += ", with " + channels + " unless ACL LIST shows &* for that user"
 	}
 	advice := "on every sentinel, run " + grant + ", append those rules to the user's line in its configuration or aclfile, and restart the clients"
 	return []Check{problem(Rights, Failed, err, advice)}
