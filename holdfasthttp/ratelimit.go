@@ -28,9 +28,9 @@ type RateLimitConfig struct {
 	// To limit by address, don't return r.RemoteAddr as it is, because each connection has another port:
 	//
 	//   - Remove the port with netip.ParseAddrPort.
-	//   - Behind your own proxy, take the last entry of the last X-Forwarded-For field instead, because a client can forge
-	//     the earlier entries. Skip one entry for each further proxy of yours. Trim the entry's spaces, and parse it with
-	//     netip.ParseAddr.
+	//   - Behind your own proxy, join the X-Forwarded-For fields and take the last entry instead, because a client can
+	//     forge the earlier entries. Go back one entry for each further proxy of yours. Trim the entry's spaces, and parse
+	//     it with netip.ParseAddr.
 	//   - Call Unmap on the address. If it is still an IPv6 address, return its /64 prefix, because one client can use that
 	//     whole range.
 	Key func(*http.Request) string

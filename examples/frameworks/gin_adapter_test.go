@@ -17,8 +17,8 @@ import (
 // handlers of NoRoute and NoMethod.
 //
 // Register middleware that renders c.Errors after this one. Idempotency can't store what outer middleware writes, so an
-// error that still has no response becomes a 500. Register gin-contrib/timeout after this one too, because that
-// middleware would read c from another goroutine while this one changes it.
+// error that still has no response becomes a 500. Register gin-contrib/timeout after this one and after
+// ginLockOrder. Otherwise it reads c while they change it, and its 408 for a busy lock is stored.
 func ginMiddleware(m holdfasthttp.Middleware) gin.HandlerFunc {
 	return func(c *gin.Context) {
 		if c.FullPath() == "" { // gin writes its 404 and 405 after all middleware has returned
@@ -71,7 +71,8 @@ func (w *ginWriter) Written() bool                     { return w.size != notWri
 func (w *ginWriter) WriteString(s string) (int, error) { return w.Write([]byte(s)) }
 func (w *ginWriter) Flush()                            { w.WriteHeaderNow() } // the response is buffered
 
-// CloseNotify reports no hang-up. Otherwise c.Stream would stop, and the retry would get a part of the response.
+// CloseNotify reports no hang-up, so that c.Stream stores a whole response for the retry. A stream must therefore end by
+// itself.
 func (w *ginWriter) CloseNotify() <-chan bool { return nil }
 
 func (w *ginWriter) WriteHeader(status int) {
