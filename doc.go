@@ -13,7 +13,7 @@
 // Create one [Client] per process: with [Open] from a URL, or with [New] from a go-redis client. Names are Redis keys:
 // choose a prefix that your data doesn't use.
 //
-//	client, err := holdfast.Open("redis://localhost:6379", holdfast.WithPrefix("locks:"), holdfast.WithoutReleaseErrors())
+//	client, err := holdfast.Open("redis://localhost:6379", holdfast.WithPrefix("locks:"))
 //	if err != nil {
 //		return err
 //	}

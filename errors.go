@@ -59,16 +59,6 @@ var ErrUnavailable = errs.ErrUnavailable
 //     first.
 var ErrUncertain = errs.ErrUncertain
 
-// ErrReleaseFailed means that the function passed to a Do method, [Guard] or schedule.Once succeeded under its hold,
-// and only the release failed. Don't repeat the work. At worst, the lock stays busy until its lease expires.
-//
-// A client with [WithoutReleaseErrors] returns nil instead. Without that option, check for ErrReleaseFailed directly
-// after each Do, and replace it with nil. There are two reasons not to pass it on. First, the error also matches its
-// cause, such as [ErrUnavailable] or the context's error, so callers can mistake it for a failure of the work. Second,
-// if Do calls are nested and the outer function returns the ErrReleaseFailed of the inner Do, the outer Do treats that
-// as a failure of its function. The error of the outer Do then doesn't match ErrReleaseFailed.
-var ErrReleaseFailed = errs.ErrReleaseFailed
-
 // ErrDenied means that the call was rejected, and that a retry won't help until the cause is gone. The error wraps the
 // cause, and its text says how to fix it. The causes are:
 //

@@ -20,7 +20,7 @@ import (
 
 func ExampleClient() {
 	url := server.URL()
-	client, err := holdfast.Open(url, holdfast.WithoutReleaseErrors(), holdfast.WithCommandTimeout(time.Minute))
+	client, err := holdfast.Open(url, holdfast.WithCommandTimeout(time.Minute))
 	if err != nil {
 		fmt.Println(err)
 		return
@@ -43,7 +43,7 @@ func ExampleClient() {
 
 func ExampleNew() {
 	rdb := redis.NewClient(server.Options()) // you own it: close it after the holdfast client
-	client, err := holdfast.New(rdb, holdfast.WithoutReleaseErrors(), holdfast.WithPrefix("shop:"), holdfast.WithCommandTimeout(time.Minute))
+	client, err := holdfast.New(rdb, holdfast.WithPrefix("shop:"), holdfast.WithCommandTimeout(time.Minute))
 	if err != nil {
 		fmt.Println(err)
 		return
@@ -302,7 +302,7 @@ func ExampleWithTokenTTL() {
 }
 
 func ExampleClient_Lock() {
-	client := exampleClient(holdfast.WithoutReleaseErrors())
+	client := exampleClient()
 	defer client.Shutdown(context.Background())
 	ctx := context.Background()
 
@@ -324,7 +324,7 @@ func ExampleClient_Lock() {
 }
 
 func ExampleClient_RWLock() {
-	client := exampleClient(holdfast.WithoutReleaseErrors())
+	client := exampleClient()
 	defer client.Shutdown(context.Background())
 	ctx := context.Background()
 
@@ -347,7 +347,7 @@ func ExampleClient_RWLock() {
 }
 
 func ExampleClient_FencedLock() {
-	client := exampleClient(holdfast.WithoutReleaseErrors())
+	client := exampleClient()
 	defer client.Shutdown(context.Background())
 	ctx := context.Background()
 
@@ -378,7 +378,7 @@ func ExampleClient_FencedLock() {
 }
 
 func ExampleClient_ExpirableSemaphore() {
-	client := exampleClient(holdfast.WithoutReleaseErrors())
+	client := exampleClient()
 	defer client.Shutdown(context.Background())
 	ctx := context.Background()
 
@@ -395,7 +395,7 @@ func ExampleClient_ExpirableSemaphore() {
 }
 
 func ExampleClient_Quota() {
-	client := exampleClient(holdfast.WithoutReleaseErrors())
+	client := exampleClient()
 	defer client.Shutdown(context.Background())
 	ctx := context.Background()
 

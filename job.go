@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/job"
 	"github.com/holdfast-go/holdfast/rlock"
@@ -69,5 +68,5 @@ type Job struct {
 //   - [ErrClosed], or the context's error.
 func (c *Client) RunJob(ctx context.Context, name string, j Job) error {
 	site := hold.CallSiteOutside("github.com/holdfast-go/holdfast/schedule.Run", 1)
-	return errs.NotDone(job.Run(ctx, rlock.PlainLock(c.services, name), job.Job(j), site))
+	return job.Run(ctx, rlock.PlainLock(c.services, name), job.Job(j), site)
 }

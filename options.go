@@ -97,24 +97,6 @@ func WithLease(d time.Duration) Option {
 	return validOption(func(s *settings) { s.svc.Lease, s.givenLease = lease.Round(d), d })
 }
 
-// WithoutReleaseErrors makes every Do method, [Guard], [GuardWith] and schedule.Once return exactly what their function
-// returned, even if the release then fails. Set it in new code. Without the option, these calls return
-// [ErrReleaseFailed] for work that has succeeded, and their callers mistake that for a failure of the work.
-//
-// These calls still return an error if the hold had ended before the function returned, because the work was then not
-// protected. That happens if the lock is lost, reaches [AtMost] or is released early, and after [Client.Shutdown] or
-// [Client.Close].
-//
-// They wait for the release as they do without the option. A release that fails continues in the background, and
-// observers get its error in [Released]. A client with a logger logs such an error at most once every 10 s, together
-// with the number of failed releases. A client without a logger logs a failed release only if Redis has refused it.
-//
-// A multi lock or a quorum omits the error only if the client of every member has the option. The option doesn't affect
-// Unlock, Release, [Client.Idempotent] or the Do method of your own [Locker].
-func WithoutReleaseErrors() Option {
-	return validOption(func(s *settings) { s.svc.OmitsReleaseErrors = true })
-}
-
 // WithRenewBatch sets the maximum number of leases that one command renews. The default is 100.
 func WithRenewBatch(n int) Option {
 	if n < 1 {

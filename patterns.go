@@ -21,11 +21,8 @@ import (
 // is released after fn returns or panics, so a transaction that fn commits is covered by it.
 //
 // If the lock can't be acquired, the function returns that error without calling fn. Otherwise it returns the
-// results of fn. It adds these errors, as [rlock.Locker.Do] does:
-//
-//   - [ErrLost] if the lock was lost before fn returned.
-//   - The error of a failed release, unless the client has [WithoutReleaseErrors]. If fn has succeeded, that error
-//     matches [ErrReleaseFailed], and the result of fn is valid.
+// results of fn. As [rlock.Locker.Do] does, it adds [ErrLost] if the lock was lost before fn returned, and only logs a
+// release that fails.
 func Guard[Req, Resp any](c *Client, key func(Req) string, fn func(context.Context, Req) (Resp, error), opts ...rlock.Option) func(context.Context, Req) (Resp, error) {
 	if c == nil || key == nil {
 		return GuardWith[Req, Resp](nil, fn, opts...)
@@ -112,14 +109,14 @@ func Ensure[T any](ctx context.Context, c *Client, name string,
 	c.services.Setup.CheckOptions(&options)
 	value, found, err := load(ctx)
 	if err != nil {
-		return none, errs.NotDone(err)
+		return none, err
 	}
 	if found {
 		return value, nil
 	}
 	options.CallSite = hold.CallSiteAt(1)
 	value, err = ensure.Await(ctx, &c.flights, l, options, load, create)
-	return value, errs.NotDone(err)
+	return value, err
 }
 
 func init() {
@@ -143,15 +140,17 @@ type Result struct {
 // or the lock is lost, nothing is stored, and the next call runs fn again. The options are those of Locker.TryLock. So
 // if another call with the same name is running, Idempotent waits for it only if you pass [Wait].
 //
-// While Redis is unavailable, fn isn't called. If Redis fails after fn has returned, the client retries storing the
-// result for up to one lease. These retries use the values of ctx, so ctx must not be a pooled context such as a
-// *gin.Context.
+// While Redis is unavailable, fn isn't called. If Redis fails after fn has succeeded, Idempotent returns the result and nil
+// after the command timeout. The client keeps the lock, and retries storing the result for up to one lease. If that never
+// succeeds, the client logs an error, and a duplicate runs fn again. The retries use the values of ctx, so ctx must not be
+// a pooled context such as a *gin.Context.
 //
 // Errors:
 //
 //   - [ErrNotAcquired] if another call is running, or if the caller holds the lock with that name.
 //   - The error of fn. That can be the ErrNotAcquired of another lock; NotAcquiredError.Name tells which lock was busy.
-//   - [ErrLost], [ErrUncertain] or another error if storing the result failed. Result.Value is still the value of fn.
+//   - [ErrLost], [ErrNotHeld] or [ErrClosed] if the hold ended before the result was stored, and [ErrDenied] if Redis refuses
+//     to store it. Result.Value is still the value of fn.
 //   - [ErrNotReplicated] if the call finds a stored result, but too few replicas acknowledge that result. The call then
 //     returns this error instead of the result.
 //   - [ErrInvalid] if fn is nil, or keep is less than a millisecond.
@@ -168,5 +167,5 @@ func (c *Client) Idempotent(ctx context.Context, name string, keep time.Duration
 	c.services.Setup.CheckUnit(core.KeepTime, keep)
 	l := rlock.PlainLock(c.services, name)
 	out, err := result.Do(ctx, l, &c.results, lease.Round(keep), fn, hold.CallSiteAt(1), opts)
-	return Result(out), errs.NotDone(err)
+	return Result(out), err
 }

@@ -44,7 +44,7 @@ func Example_customers() {
 		log.Fatal(err)
 	}
 	defer server.Close()
-	client, err := holdfast.Open(server.URL(), holdfast.WithoutReleaseErrors(), holdfast.WithTokenTTL(time.Hour)) // so the key of each order's token expires
+	client, err := holdfast.Open(server.URL(), holdfast.WithTokenTTL(time.Hour)) // so the key of each order's token expires
 	if err != nil {
 		log.Fatal(err)
 	}

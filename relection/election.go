@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/repeat"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/rlock"
@@ -74,8 +75,7 @@ const proclaimGrace = 500 * time.Millisecond
 //   - ErrReentry if ctx derives from a term of this election.
 //   - ErrDenied if Redis rejects the campaign from the start. A later rejection is logged and retried.
 //   - ErrClosed, or the context's error.
-func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Term) error) (err error) {
-	defer func() { err = errs.NotDone(err) }()
+func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Term) error) error {
 	if lead == nil {
 		return errs.Invalid("run for %s: the function is nil", errs.Quote(e.Name()))
 	}
@@ -138,7 +138,7 @@ func (e *Election) term(ctx context.Context, h hold.Impl, lead func(context.Cont
 		if uerr := h.Unlock(ctx); errors.Is(uerr, errs.ErrLost) {
 			ended = cmp.Or(ended, uerr)
 		} else if uerr != nil && !errors.Is(uerr, errs.ErrNotHeld) {
-			e.svc.Log.Warn("holdfast: stepping down is unconfirmed; the next leader may have to wait until the lease expires", "name", e.Name(), "cause", uerr)
+			e.svc.Log.WarnContext(repeat.Usually(), "holdfast: stepping down is unconfirmed; the next leader may have to wait until the lease expires", "name", e.Name(), "cause", uerr)
 		}
 	}()
 	t.announcing.Go(func() { // notifies watchers; if it fails, they find out at their next poll

@@ -5,7 +5,6 @@ import (
 	"sync"
 
 	"github.com/holdfast-go/holdfast/internal/core"
-	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/relection"
 )
@@ -91,7 +90,7 @@ func (g *Group) join(ctx context.Context, op string, shards []string, fn func(co
 		return g.obj.Invalid(op, "this client is already a member; call SetShards to change its shards")
 	}
 	defer running.Delete(g.memberKey())
-	return errs.NotDone(m.run(ctx))
+	return m.run(ctx)
 }
 
 // SetShards replaces the shards that this client's Serve or Run lists. It doesn't block. A shard that is in both lists keeps

@@ -45,7 +45,7 @@ func ExampleQuorumLock() {
 	for range 3 {
 		url, stop := startServer()
 		defer stop()
-		client, err := holdfast.Open(url, holdfast.WithoutReleaseErrors(), holdfast.WithCommandTimeout(time.Minute))
+		client, err := holdfast.Open(url, holdfast.WithCommandTimeout(time.Minute))
 		if err != nil {
 			fmt.Println(err)
 			return

@@ -1,8 +1,8 @@
 package rlock
 
 import (
+	"cmp"
 	"context"
-	"slices"
 
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -17,16 +17,17 @@ func do(ctx context.Context, l Locker, fn func(ctx context.Context) error, opts 
 	}
 	h, err := l.Lock(ctx, hold.CallSiteAt(2).AddTo(opts)...)
 	if err != nil {
-		return errs.NotDone(err)
+		return err
 	}
-	return hold.Do(h, fn, func() error { return h.Unlock(ctx) }, h.omitReleaseError)
+	return hold.Do(h, fn, func() error { return h.Unlock(ctx) }, h.logFailedRelease)
 }
 
-// omitReleaseError is core.Services.OmitReleaseError for all clients of the hold. Only the first one logs the error.
-func (h *Hold) omitReleaseError(err error) bool {
-	clients := h.clients()
-	keepsError := func(c *core.Services) bool { return c == nil || !c.OmitsReleaseErrors }
-	return !slices.ContainsFunc(clients, keepsError) && clients[0].OmitReleaseError(h.Name(), err)
+// logFailedRelease is core.Services.LogFailedRelease for the first client of the hold. The release of a fake hold, which has
+// no client, fails only if the hold has ended.
+func (h *Hold) logFailedRelease(err error) {
+	if client := cmp.Or(h.clients()...); client != nil {
+		client.LogFailedRelease(h.Name(), err)
+	}
 }
 
 // clients returns the clients of the hold and of all its members. A hold that has no client counts as a nil client.

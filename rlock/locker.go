@@ -123,8 +123,8 @@ type Locker interface {
 	//     failed to acquire another lock. NotAcquiredError.Name tells which lock was busy.
 	//   - ErrLost, ErrNotHeld or ErrClosed, in addition to any error from fn, if the hold had ended before fn returned.
 	//     [Hold.Unlock] says when a loss can go unreported.
-	//   - The error of a failed release, in addition to any error from fn, unless the client has
-	//     holdfast.WithoutReleaseErrors. If fn has succeeded, the error of the release matches ErrReleaseFailed. In
-	//     that case, don't repeat the work.
+	//
+	// If only the release fails, Do returns exactly what fn returned. The release continues in the background, and at worst
+	// the lock stays busy until its lease expires. The client logs the failure, and observers get it in the event Released.
 	Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error
 }

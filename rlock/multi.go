@@ -154,8 +154,7 @@ func (l *MultiLock) TryLock(ctx context.Context, opts ...Option) (*Hold, error) 
 }
 
 // Do acquires all members as Lock does, calls fn with the hold's Context, and releases them, even if fn
-// panics. Its errors are those of [Locker.Do]. It omits the error of a failed release only if the client of
-// every member has holdfast.WithoutReleaseErrors.
+// panics. Its errors are those of [Locker.Do].
 func (l *MultiLock) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error {
 	return do(ctx, l, fn, opts)
 }

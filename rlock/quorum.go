@@ -159,8 +159,7 @@ func (l *QuorumLock) TryLock(ctx context.Context, opts ...Option) (*Hold, error)
 }
 
 // Do acquires the lock as Lock does, calls fn with the hold's Context, and releases the lock, even if
-// fn panics. Its errors are those of [Locker.Do]. It omits the error of a failed release only if the client
-// of every member has holdfast.WithoutReleaseErrors.
+// fn panics. Its errors are those of [Locker.Do].
 func (l *QuorumLock) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error {
 	return do(ctx, l, fn, opts)
 }

@@ -61,17 +61,17 @@ func (e *Expirable) TryAcquire(ctx context.Context, opts ...Option) (*Permit, er
 // Do acquires a permit, calls fn with [Permit.Context], and releases the permit, even if fn panics.
 //
 // If [Expirable.Acquire] fails, Do returns its error without calling fn. Otherwise it returns the error of fn, under the
-// same rules as the Do method of a lock: it adds ErrLost if the permit was lost before fn returned, and the error of a
-// failed release unless the client has holdfast.WithoutReleaseErrors. If fn is nil, Do returns ErrInvalid.
+// same rules as the Do method of a lock: it adds ErrLost if the permit was lost before fn returned, and only logs a
+// release that fails. If fn is nil, Do returns ErrInvalid.
 func (e *Expirable) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error {
 	if fn == nil {
 		return errs.Invalid("run with a permit of %s: the function is nil: pass the work to do", errs.Quote(e.Name()))
 	}
 	p, err := e.Acquire(ctx, hold.CallSiteAt(1).AddTo(opts)...)
 	if err != nil {
-		return errs.NotDone(err)
+		return err
 	}
-	return hold.Do(p, fn, func() error { return p.Release(ctx) }, func(err error) bool { return e.svc.OmitReleaseError(e.Name(), err) })
+	return hold.Do(p, fn, func() error { return p.Release(ctx) }, func(err error) { e.svc.LogFailedRelease(e.Name(), err) })
 }
 
 // joinErrors is like errors.Join, but does not wrap a single error.

@@ -61,7 +61,7 @@ func Once(client *holdfast.Client, name string, job func(ctx context.Context) er
 			defer cancel()
 			ctx = limited
 		}
-		return notDone(job(ctx))
+		return job(ctx)
 	}
 }
 

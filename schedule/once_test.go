@@ -27,29 +27,18 @@ func TestOnceKeepsReusedName(t *testing.T) {
 	})
 }
 
-func TestOnceReportsOnlyItsOwnReleaseFailure(t *testing.T) {
+func TestOnceSucceedsIfOnlyItsReleaseFails(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		run := func(job func(*holdfasttest.Server) error) error {
+		run := func(outage time.Duration) error {
 			server := holdfasttest.NewServer(t)
-			return schedule.Once(server.Client(), "n", func(context.Context) error { return job(server) }, logTo(new(strings.Builder)))(t.Context())
+			return schedule.Once(server.Client(), "n", func(context.Context) error {
+				server.Down()
+				time.Sleep(outage)
+				return nil
+			}, logTo(new(strings.Builder)))(t.Context())
 		}
-		own := run(func(s *holdfasttest.Server) error { s.Down(); return nil })
-		require.ErrorIs(t, own, holdfast.ErrReleaseFailed)
-
-		lost := run(func(s *holdfasttest.Server) error { s.Down(); time.Sleep(time.Minute); return nil })
-		require.ErrorIs(t, lost, holdfast.ErrLost)
-		require.NotErrorIs(t, lost, holdfast.ErrReleaseFailed)
-
-		down := holdfasttest.NewServer(t)
-		down.Down()
-		for _, nested := range []error{
-			run(func(*holdfasttest.Server) error { return own }),
-			run(func(s *holdfasttest.Server) error { s.Down(); return own }),
-			schedule.Once(down.Client(), "n", func(context.Context) error { return own }, schedule.RunAnyway(), logTo(new(strings.Builder)))(t.Context()),
-		} {
-			require.ErrorIs(t, nested, holdfast.ErrUnavailable)
-			require.NotErrorIs(t, nested, holdfast.ErrReleaseFailed)
-		}
+		require.NoError(t, run(0))
+		require.ErrorIs(t, run(time.Minute), holdfast.ErrLost)
 	})
 }

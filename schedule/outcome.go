@@ -3,8 +3,6 @@ package schedule
 import (
 	"errors"
 	"reflect"
-
-	"github.com/holdfast-go/holdfast"
 )
 
 // releaseError returns what Do has added to jobErr, the error of its function, or nil.
@@ -20,22 +18,3 @@ func releaseError(result, jobErr error) error {
 	}
 	return nil
 }
-
-// notDone hides the ErrReleaseFailed of a nested call, as Do would, for a job that has run without a lock. err may be nil.
-func notDone(err error) error {
-	if errors.Is(err, holdfast.ErrReleaseFailed) {
-		return otherCallError{err}
-	}
-	return err
-}
-
-// otherCallError matches everything that its cause matches, except ErrReleaseFailed.
-type otherCallError struct{ cause error }
-
-func (e otherCallError) Error() string { return "in another call: " + e.cause.Error() }
-
-func (e otherCallError) Is(target error) bool {
-	return target != holdfast.ErrReleaseFailed && errors.Is(e.cause, target) // target is a sentinel
-}
-
-func (e otherCallError) As(target any) bool { return errors.As(e.cause, target) }

@@ -21,7 +21,7 @@ import (
 func main() { stage.Main(run) }
 
 func run(ctx context.Context, s *stage.Stage) (err error) {
-	pods, stop, err := s.Pods(2) // they have holdfast.WithoutReleaseErrors
+	pods, stop, err := s.Pods(2)
 	if err != nil {
 		return err
 	}

@@ -30,7 +30,7 @@ const statusUnknown = http.StatusInternalServerError
 // requestTimeout limits a request, and so its waits for permits and locks. A server may not notice a hang-up.
 const requestTimeout = 10 * time.Second
 
-// wallet is the service in one process. Its client needs holdfast.WithoutReleaseErrors.
+// wallet is the service in one process.
 type wallet struct {
 	locks  *holdfast.Client
 	ledger *ledger

@@ -31,7 +31,7 @@ func bank(t *testing.T, server *holdfasttest.Server) [2]wallet {
 	books, err := openLedger(filepath.Join(t.TempDir(), "ledger.db"), 100, ids...)
 	require.NoError(t, err)
 	t.Cleanup(func() { assert.NoError(t, books.db.Close()) })
-	return [2]wallet{{server.Client(holdfast.WithoutReleaseErrors()), books}, {server.Client(holdfast.WithoutReleaseErrors()), books}}
+	return [2]wallet{{server.Client(), books}, {server.Client(), books}}
 }
 
 func TestEveryAnswerMatchesTheLedgerThroughAnOutage(t *testing.T) {

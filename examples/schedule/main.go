@@ -42,7 +42,7 @@ func main() {
 
 // pod is one process of the service. It exits after running or skipping the job.
 func pod(ctx context.Context, s *stage.Stage) error {
-	client, err := holdfast.Open(s.URL, holdfast.WithPrefix(*prefix), holdfast.WithLabel(*label), holdfast.WithoutReleaseErrors())
+	client, err := holdfast.Open(s.URL, holdfast.WithPrefix(*prefix), holdfast.WithLabel(*label))
 	if err != nil {
 		return err
 	}

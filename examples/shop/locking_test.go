@@ -25,7 +25,7 @@ func newPod(t *testing.T, server *holdfasttest.Server) *pod {
 	t.Helper()
 	notes, err := fence.NewValues(server.Redis())
 	require.NoError(t, err)
-	return &pod{&stage.Stage{DB: server.Redis()}, "pod", server.Client(holdfast.WithoutReleaseErrors()), notes}
+	return &pod{&stage.Stage{DB: server.Redis()}, "pod", server.Client(), notes}
 }
 
 // send serves a request of the customer "ann". All requests have the same idempotency key.

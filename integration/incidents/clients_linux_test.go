@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 )
 
 // setup is how a client is made.
@@ -132,7 +133,7 @@ func (c *client) useHoldfast(t *testing.T, locks *holdfast.Client) {
 	}
 	c.request = func(ctx context.Context, name string) error {
 		l := locks.Lock(name)
-		return l.Do(ctx, func(ctx context.Context) error {
+		return clienttest.DoConfirmed(ctx, l, func(ctx context.Context) error {
 			_, err := l.IsLocked(ctx)
 			return err
 		})

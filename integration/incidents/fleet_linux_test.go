@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -189,7 +190,7 @@ func (f *fleet) add(t *testing.T, call func(context.Context) error) {
 
 func holdFor(l holdfast.Locker, work time.Duration) func(context.Context) error {
 	return func(ctx context.Context) error {
-		return l.Do(ctx, func(context.Context) error {
+		return clienttest.DoConfirmed(ctx, l, func(context.Context) error {
 			time.Sleep(work)
 			return nil
 		})

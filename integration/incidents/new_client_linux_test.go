@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -46,7 +47,9 @@ func TestNewClientWaitsOnlyOnceForAHungNode(t *testing.T) {
 	})
 	require.Greater(t, plain, time.Second, "a client has met the hung node")
 	for what, call := range map[string]func(holdfast.Locker) error{
-		"Do": func(l holdfast.Locker) error { return l.Do(t.Context(), func(context.Context) error { return nil }) },
+		"Do": func(l holdfast.Locker) error {
+			return clienttest.DoConfirmed(t.Context(), l, func(context.Context) error { return nil })
+		},
 		"IsLocked": func(l holdfast.Locker) error {
 			_, err := l.IsLocked(t.Context())
 			return err

@@ -21,6 +21,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -91,7 +92,7 @@ func callSteadily(t *testing.T, c *holdfast.Client, length time.Duration, name f
 		calls.Go(func() {
 			ctx, cancel := context.WithTimeout(t.Context(), requestTimeout)
 			defer cancel()
-			if l.Do(ctx, func(context.Context) error { return nil }) == nil {
+			if clienttest.DoConfirmed(ctx, l, func(context.Context) error { return nil }) == nil {
 				succeeded.Add(1)
 			}
 		})

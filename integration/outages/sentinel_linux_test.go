@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
 	"github.com/holdfast-go/holdfast/integration/internal/wire"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -80,7 +81,7 @@ func TestHoldSurvivesTheMachineOfItsPrimaryAndSentinel(t *testing.T) {
 			off := time.Now()
 			for i := 0; ; i++ {
 				request, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
-				err := c.Lock(strconv.Itoa(i)).Do(request, func(context.Context) error { return nil })
+				err := clienttest.DoConfirmed(request, c.Lock(strconv.Itoa(i)), func(context.Context) error { return nil })
 				if cancel(); err == nil || time.Since(off) > time.Minute {
 					break
 				}

@@ -51,8 +51,6 @@ type Services struct {
 	TokenTTL time.Duration
 	// StringLocks makes plain locks treat a string with a TTL as a busy lock.
 	StringLocks bool
-	// OmitsReleaseErrors is set by WithoutReleaseErrors. See OmitReleaseError.
-	OmitsReleaseErrors bool
 	// MapName maps a name to its key.
 	MapName func(string) string
 	Log     *slog.Logger
@@ -74,7 +72,8 @@ type Services struct {
 	idle    chan struct{} // closed when pending drops to 0; nil if nobody waits for that
 
 	handles sync.Map // handle being resumed -> channel that is closed afterwards
-	omitted omittedErrors
+
+	failedReleases failedReleases
 
 	releaseFoundClosed atomic.Bool // see NoteReleaseError
 

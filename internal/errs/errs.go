@@ -16,7 +16,6 @@ var (
 	ErrNotHeld       = errors.New("holdfast: not held")
 	ErrLost          = errors.New("holdfast: hold lost")
 	ErrReleased      = errors.New("holdfast: hold released")
-	ErrReleaseFailed = errors.New("holdfast: the work is done, and only the release failed")
 	ErrNoOwner       = errors.New("holdfast: context carries no owner")
 	ErrReentry       = errors.New("holdfast: owner holds it already")
 	ErrUpgrade       = errors.New("holdfast: a reader can't become the writer")
@@ -38,7 +37,7 @@ var ErrHeldTooLong = fmt.Errorf("%w: held too long", ErrLost)
 
 // sentinels lists all of the above.
 var sentinels = []error{
-	ErrNotAcquired, ErrNotHeld, ErrLost, ErrReleased, ErrReleaseFailed, ErrNoOwner, ErrReentry, ErrUpgrade, ErrDeadlock,
+	ErrNotAcquired, ErrNotHeld, ErrLost, ErrReleased, ErrNoOwner, ErrReentry, ErrUpgrade, ErrDeadlock,
 	ErrNotReplicated, ErrClosed, ErrNoLeader, ErrNotLeader, ErrEvicts, ErrNoPubSub, ErrUncertain, ErrInvalid,
 	ErrUnavailable, ErrDenied, ErrHeldTooLong,
 }

@@ -5,13 +5,8 @@ import (
 	"slices"
 )
 
-// A call can get the error of another call: its function may return the error of a nested Do, and an errgroup cancels
-// its context with the error of a sibling. The functions of this file hide those parts of such an error that would be
-// read as the outcome of this call.
-
-// NotDone returns err as the error of a call whose function has failed or never ran, so it doesn't match
-// ErrReleaseFailed. err may be nil.
-func NotDone(err error) error { return hide(err, notDone) }
+// A call can get the error of another call, because an errgroup cancels its context with the error of a sibling. The
+// functions of this file hide those parts of such an error that would be read as the outcome of this call.
 
 // NotBusy returns the cause of a context without ErrNotAcquired, which would say that the caller's own lock is busy.
 func NotBusy(cause error) error { return hide(cause, notBusy) }
@@ -19,10 +14,7 @@ func NotBusy(cause error) error { return hide(cause, notBusy) }
 // NotOurs returns the cause of a context without any error of this module.
 func NotOurs(cause error) error { return hide(cause, sentinels) }
 
-var (
-	notDone = []error{ErrReleaseFailed}
-	notBusy = []error{ErrNotAcquired}
-)
+var notBusy = []error{ErrNotAcquired}
 
 // hide returns err itself unless it matches one of the given sentinels.
 func hide(err error, hidden []error) error {

@@ -3,7 +3,6 @@ package hold
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -16,25 +15,22 @@ type Held interface {
 	ExpiresAt() time.Time
 }
 
-// Do calls fn with the context of h, and then release, even if fn panics. It returns the errors of both. The result
-// matches ErrReleaseFailed only if fn has succeeded while h lasted.
-//
-// If h lasted and only its release has failed, Do passes that error to omit, and leaves it out if omit returns true.
-func Do(h Held, fn func(context.Context) error, release func() error, omit func(releaseErr error) bool) (err error) {
+// Do calls fn with the context of h, and then release, even if fn panics. It returns the error of fn. If h had ended before
+// its release, it adds the error of release. Any other error of release says nothing about the work, and goes to onFailedRelease.
+func Do(h Held, fn func(context.Context) error, release func() error, onFailedRelease func(error)) (err error) {
 	ctx := h.Context()
 	defer func() {
 		hadEnded := ctx.Err() != nil && h.ExpiresAt().IsZero()
 		releaseErr := release()
 		hadEnded = hadEnded || errors.Is(releaseErr, errs.ErrNotHeld) || errors.Is(releaseErr, errs.ErrLost)
 		switch {
-		case releaseErr == nil, !hadEnded && omit(releaseErr):
-			err = errs.NotDone(err)
+		case releaseErr == nil:
+		case !hadEnded:
+			onFailedRelease(releaseErr)
 		case err != nil:
-			err = errs.NotDone(errors.Join(err, releaseErr))
-		case hadEnded:
-			err = errs.NotDone(releaseErr)
+			err = errors.Join(err, releaseErr)
 		default:
-			err = fmt.Errorf("%w: %w", errs.ErrReleaseFailed, releaseErr)
+			err = releaseErr
 		}
 	}()
 	return fn(ctx)

@@ -56,9 +56,8 @@ func (o *Object) mutate(ctx context.Context, op string, operation numbered.Opera
 			operation.OnLateResult(reply)
 		}
 		o.warnIfRefused(operation.OnCancel, reply)
-		// WithoutReleaseErrors promises no line per request. A permit with a lease can't leak, and its failure is known: Do has
-		// logged it at a limited rate, and Release has returned it.
-		if operation.OnCancel == numbered.Deliver && (!o.HasLeases || !o.Svc.OmitsReleaseErrors) {
+		// A permit with a lease can't leak, and its failure is known: Do has logged it at a limited rate, and Release has returned it.
+		if operation.OnCancel == numbered.Deliver && !o.HasLeases {
 			o.logUndelivered(op, reply.Err)
 		}
 	})

@@ -24,6 +24,9 @@ func Once(topic string) context.Context { return Mark{topic, Forever}.context() 
 // AtLine returns the context for a record that is shown once per UsualInterval for a line of the user's code.
 func AtLine(line string) context.Context { return Mark{line, UsualInterval}.context() }
 
+// Usually returns the context for a record that has no calling line, and is shown once per UsualInterval.
+func Usually() context.Context { return AtLine("") }
+
 // Admitted returns the context for a record that is always shown, because Limit.Admit has admitted it.
 func Admitted() context.Context { return Mark{}.context() }
 

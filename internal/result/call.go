@@ -1,6 +1,7 @@
 package result
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -132,13 +133,27 @@ func (c call) run(ctx context.Context) (Outcome, error) {
 	if value, err = c.fn(c.hold.Context()); err != nil {
 		return Outcome{}, err
 	}
-	if err = c.store(ctx, value); err != nil && !errors.Is(err, errs.ErrNotHeld) {
-		// Releasing now would let the next call run fn again.
-		own := append([]byte(nil), value...)
-		isRetrying = obj.Svc.Tasks.Go(func() { c.retryStore(ctx, own) })
+	if err = c.hold.EndedError(); err != nil {
+		return Outcome{Value: value}, err
 	}
-	return Outcome{Value: value}, err
+	err = c.store(ctx, value)
+	if err == nil || errors.Is(err, errs.ErrNotHeld) {
+		return Outcome{Value: value}, err
+	}
+	// Releasing now would let the next call run fn again.
+	own, cause := bytes.Clone(value), err
+	isRetrying = obj.Svc.Tasks.Go(func() { c.retryStore(ctx, own, cause) })
+	if !isRetrying {
+		c.logUnstored(cause)
+	}
+	if isRefusal(err) {
+		return Outcome{Value: value}, err
+	}
+	return Outcome{Value: value}, nil // an error would invite a retry of work that has succeeded
 }
+
+// isRefusal reports whether Redis has refused to store a result.
+func isRefusal(err error) bool { return errors.Is(err, errs.ErrDenied) || script.IsWrongType(err) }
 
 // store stores the result, and passes it to the calls of this client that wait for it.
 func (c call) store(ctx context.Context, value []byte) error {
@@ -149,10 +164,9 @@ func (c call) store(ctx context.Context, value []byte) error {
 	return err
 }
 
-// retryStore tries to store the result for one lease, and then releases the lock.
-func (c call) retryStore(ctx context.Context, value []byte) {
+// retryStore tries to store the result for one lease, and then releases the lock. err is that of the last attempt.
+func (c call) retryStore(ctx context.Context, value []byte, err error) {
 	svc := c.lock.Object().Svc
-	err := errs.ErrClosed
 	for end := time.Now().Add(svc.Lease); task.Sleep(storeBackoff, svc.Tasks.Done()); {
 		err = c.store(ctx, value)
 		if err == nil || errors.Is(err, errs.ErrNotHeld) || time.Now().After(end) {
@@ -160,7 +174,11 @@ func (c call) retryStore(ctx context.Context, value []byte) {
 		}
 	}
 	if err != nil {
-		svc.Log.Error("holdfast: the result of an idempotent call was not stored; a retry will run it again", "name", c.lock.Name(), "cause", err)
+		c.logUnstored(err)
 	}
 	svc.ReleaseOrLog(ctx, c.hold)
+}
+
+func (c call) logUnstored(cause error) {
+	c.lock.Object().Svc.Log.Error("holdfast: the result of an idempotent call was not stored; a duplicate may run it again", "name", c.lock.Name(), "cause", cause)
 }

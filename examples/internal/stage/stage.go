@@ -71,7 +71,7 @@ func setUpAndRun(ctx context.Context, run func(context.Context, *Stage) error) (
 // Pod returns a client that simulates one process of a service. Clients in the same
 // process behave like clients in different processes.
 func (s *Stage) Pod(opts ...holdfast.Option) (*holdfast.Client, error) {
-	usual := []holdfast.Option{holdfast.WithPrefix(s.Prefix), holdfast.WithCommandTimeout(timeout), holdfast.WithoutReleaseErrors()}
+	usual := []holdfast.Option{holdfast.WithPrefix(s.Prefix), holdfast.WithCommandTimeout(timeout)}
 	return holdfast.Open(s.URL, append(usual, opts...)...)
 }
 

@@ -283,11 +283,7 @@ func TestRetriesOfAFleetDoNotKeepTheServerOverloaded(t *testing.T) {
 				c := s.Connect(holdfast.WithoutReports(), holdfast.WithLoadSheddingAbove(shedAbove))
 				for j := range each {
 					calls.Go(func() error {
-						err := c.Lock(strconv.Itoa(i*each+j)).Do(ctx, func(context.Context) error { return nil })
-						if errors.Is(err, holdfast.ErrReleaseFailed) {
-							return nil
-						}
-						return err
+						return c.Lock(strconv.Itoa(i*each+j)).Do(ctx, func(context.Context) error { return nil })
 					})
 				}
 			}

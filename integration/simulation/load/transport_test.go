@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -51,7 +52,7 @@ func TestStallLeavesNoBacklogOfAcquires(t *testing.T) {
 		s.Servers[0].SetScriptTime(time.Millisecond) // enough for 500 calls per second
 		c := s.Client(s.Dial(0, bubble.RoundTrip, readTimeoutOfOpen), holdfast.WithoutReports())
 		do := func(ctx context.Context, name string) error {
-			return c.Lock(name).Do(ctx, func(context.Context) error { return nil })
+			return clienttest.DoConfirmed(ctx, c.Lock(name), func(context.Context) error { return nil })
 		}
 		offer(s, rate, time.Second, timeout, do)
 		s.Servers[0].Stall(stall)
@@ -87,7 +88,7 @@ func TestSlotMapIsReloadedWhileAnAttemptWaitsForASilentNode(t *testing.T) {
 		c.readTimeout = time.Minute
 		client := c.connect(holdfast.WithoutReports(), holdfast.WithCommandTimeout(time.Minute))
 		do := func(name string) error {
-			return client.Lock(c.nameOn(0, name)).Do(s.Ctx, func(context.Context) error { return nil })
+			return clienttest.DoConfirmed(s.Ctx, client.Lock(c.nameOn(0, name)), func(context.Context) error { return nil })
 		}
 		require.NoError(s, do("first"))
 		s.Servers[0].Stall(20 * time.Second)

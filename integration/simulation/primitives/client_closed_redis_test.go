@@ -69,8 +69,10 @@ func TestShutdownAfterTheGoRedisClientWasClosedNamesTheOrder(t *testing.T) {
 
 func TestShutdownNamesTheOrderAfterAFailedReleaseOfPermits(t *testing.T) {
 	playEach(t, 1, map[string]blockingCall{"plain": blockingCalls["semaphore"], "expirable": blockingCalls["expirable"]}, func(s scene, call blockingCall) {
-		c := s.client("app")
-		require.ErrorIs(s, call(s.Ctx, c, func() { require.NoError(s, s.Redis(c).Close()) }), redis.ErrClosed)
+		observe, released := releaseErrors()
+		c := s.client("app", observe)
+		err := call(s.Ctx, c, func() { require.NoError(s, s.Redis(c).Close()) })
+		require.ErrorIs(s, errors.Join(err, released()), redis.ErrClosed)
 		require.NoError(s, c.Shutdown(s.Ctx))
 		require.Len(s, s.logged(closedFirstWarning), 1)
 	})

@@ -671,7 +671,7 @@ func TestCooldownIsShownOnceAndHidesNoLoss(t *testing.T) {
 
 func TestReleaseThatRedisRefusesIsShown(t *testing.T) {
 	playWithDefaultLog(t, "a lock has the semaphore's name", 1, func(s scene) {
-		c := s.Connect(holdfast.WithoutReleaseErrors())
+		c := s.Connect()
 		require.NoError(s, c.ExpirableSemaphore("a").WithLimit(1).Do(s.Ctx, func(context.Context) error {
 			return bubble.ErrOf(c.Lock("a").TryLock(s.Ctx, holdfast.Lease(time.Hour)))
 		}))
@@ -687,7 +687,7 @@ func TestReleaseThatRedisRefusesIsShown(t *testing.T) {
 		},
 	} {
 		playWithDefaultLog(t, name, 1, func(s scene) {
-			proxy, c := s.ConnectVia(holdfast.WithoutReleaseErrors())
+			proxy, c := s.ConnectVia()
 			require.NoError(s, do(c, s.Ctx, func(context.Context) error {
 				proxy.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.Refusal("NOPERM no permissions")})
 				return nil

@@ -96,7 +96,6 @@ func TestResponseIsStoredAfterAnOutage(t *testing.T) {
 		}}
 		first, other := s.post(c, &o), s.post(s.client("b"), &o)
 		require.Equal(s, "order 1", first().Body.String())
-		require.Len(s, s.logged("storing an idempotent response failed"), 1)
 		require.Equal(s, http.StatusConflict, other().Code)
 		require.Equal(s, http.StatusServiceUnavailable, first().Code)
 

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/holdfasthttp"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
+	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 )
 
 func TestWaitingDuplicatesGetTheResultAtOnce(t *testing.T) {
@@ -108,4 +109,61 @@ func TestResponseOutlivesThatOfAnotherResourceWithItsKey(t *testing.T) {
 		require.Equal(s, "order 3", post("/payments").Body.String())
 		require.Equal(s, "order 2", post("/refunds").Body.String())
 	})
+}
+
+func TestResultOfWorkIsReturnedIfRedisDoesNotReplyToItsStoring(t *testing.T) {
+	const notStored = "the result of an idempotent call was not stored"
+	// charge calls Idempotent, and lets Redis stall when the function returns.
+	charge := func(s scene) *holdfast.Client {
+		c := s.Connect()
+		result, err := c.Idempotent(s.Ctx, "payment", time.Hour, func(context.Context) ([]byte, error) {
+			cutOff(s, process{c})
+			return []byte("first"), nil
+		})
+		require.NoError(s, err)
+		require.Equal(s, holdfast.Result{Value: []byte("first")}, result)
+		return c
+	}
+	duplicate := func(s scene) holdfast.Result {
+		return must(s.Connect().Idempotent(s.Ctx, "payment", time.Hour, func(context.Context) ([]byte, error) { return []byte("second"), nil },
+			holdfast.Wait(time.Minute)))
+	}
+	playWithDefaultLog(t, "Redis returns", 1, func(s scene) {
+		c := charge(s)
+		time.AfterFunc(lease/2, func() { s.Link(c).Refuse(false) })
+		require.Equal(s, holdfast.Result{Value: []byte("first"), Replayed: true}, duplicate(s))
+		require.Empty(s, s.logged(notStored))
+	})
+	playWithDefaultLog(t, "the lease expires", 1, func(s scene) {
+		charge(s)
+		require.Equal(s, holdfast.Result{Value: []byte("second")}, duplicate(s))
+		time.Sleep(2 * commandTimeout)
+		require.Len(s, s.logged(notStored), 1)
+	})
+	playWithDefaultLog(t, "the client is closed", 1, func(s scene) {
+		require.ErrorIs(s, charge(s).Shutdown(s.Ctx), holdfast.ErrUncertain)
+		require.Len(s, s.logged(notStored), 1)
+	})
+}
+
+func TestIdempotentFailsIfItsResultIsRefusedOrItsHoldHasEnded(t *testing.T) {
+	t.Parallel()
+	for _, want := range []error{holdfast.ErrDenied, holdfast.ErrLost, holdfast.ErrClosed} {
+		playAs(t, want.Error(), func(s scene) {
+			proxy, c := s.ConnectVia()
+			mishaps := map[error]func(){
+				holdfast.ErrDenied: func() {
+					proxy.Add(faultproxy.Rule{Match: s.sending("store.lua"), Do: faultproxy.Refusal("NOPERM no permissions")})
+				},
+				holdfast.ErrLost:   func() { s.Servers[0].DB().Del("payment") },
+				holdfast.ErrClosed: func() { require.NoError(s, c.Close()) },
+			}
+			result, err := c.Idempotent(s.Ctx, "payment", time.Hour, func(context.Context) ([]byte, error) {
+				mishaps[want]()
+				return []byte("first"), nil
+			})
+			require.ErrorIs(s, err, want)
+			require.Equal(s, "first", string(result.Value))
+		})
+	}
 }

@@ -99,22 +99,17 @@ func (c *call) String() string {
 // tree is the calls of one request, and the process that makes them.
 type tree struct {
 	scene
-	rand        *rand.Rand
-	omitsErrors bool
-	process     []*holdfast.Client
-	calls       []*call
-	mayEnd      map[string]bool // the names with a mishap
-	overtaken   sync.Map        // the names of watchForOvertakenAcquires
+	rand      *rand.Rand
+	process   []*holdfast.Client
+	calls     []*call
+	mayEnd    map[string]bool // the names with a mishap
+	overtaken sync.Map        // the names of watchForOvertakenAcquires
 }
 
 func newTree(s scene, seed uint64) *tree {
-	t := &tree{scene: s, rand: rand.New(rand.NewPCG(seed, 0)), omitsErrors: seed%2 == 0, mayEnd: make(map[string]bool)}
+	t := &tree{scene: s, rand: rand.New(rand.NewPCG(seed, 0)), mayEnd: make(map[string]bool)}
 	s.LoadScripts()
-	if t.omitsErrors {
-		t.process = s.clients("app", holdfast.WithoutReleaseErrors())
-	} else {
-		t.process = s.clients("app")
-	}
+	t.process = s.clients("app")
 	t.plan(nil, 0)
 	return t
 }
@@ -337,25 +332,20 @@ func (t *tree) checkRefusal(c *call) {
 		assert.Equal(t, strings.Join(c.keys(), ","), busy.Name, c)
 	}
 	assert.True(t, c.result != nil || c.kind == "once", c)
-	assert.NotErrorIs(t, c.result, holdfast.ErrReleaseFailed, c)
 }
 
 // checkResultOfWork checks a call whose function has run.
 func (t *tree) checkResultOfWork(c *call) {
 	if c.returned != nil {
-		assert.NotErrorIs(t, c.result, holdfast.ErrReleaseFailed, c)
 		assert.ErrorIs(t, c.result, c.returned, c)
 	}
 	if c.mishap == deletedAndSeen || c.mishap == heldTooLong {
 		assert.ErrorIs(t, c.result, holdfast.ErrLost, c)
 	}
 	inherited := []error{holdfast.ErrNotAcquired, holdfast.ErrInvalid}
-	if t.mayEnd[c.name] && errors.Is(c.result, holdfast.ErrLost) {
-		assert.NotErrorIs(t, c.result, holdfast.ErrReleaseFailed, c)
-	} else if inherited = append(inherited, holdfast.ErrLost, holdfast.ErrNotHeld); t.omitsErrors {
+	if isLost := t.mayEnd[c.name] && errors.Is(c.result, holdfast.ErrLost); !isLost {
+		inherited = append(inherited, holdfast.ErrLost, holdfast.ErrNotHeld)
 		assert.True(t, c.result == c.returned, "not the very value: %v", c) //nolint:errorlint // see the text
-	} else if c.returned == nil && c.result != nil {
-		assert.ErrorIs(t, c.result, holdfast.ErrReleaseFailed, c)
 	}
 	for _, sentinel := range inherited {
 		assert.Equal(t, errors.Is(c.returned, sentinel), errors.Is(c.result, sentinel), "%v: %v", sentinel, c)

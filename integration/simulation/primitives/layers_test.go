@@ -27,10 +27,13 @@ import (
 
 type doFunc = func(context.Context, func(context.Context) error, ...rlock.Option) error
 
+// doKinds are the keys of everyDo.
+var doKinds = []string{"permit", "plain", "spin", "fair", "fenced", "read", "write", "multi", "quorum"}
+
 // everyDo returns the Do of each primitive of a process with three clients.
 func everyDo(clients []*holdfast.Client) map[string]doFunc {
 	all := map[string]doFunc{"permit": clients[0].ExpirableSemaphore("permit").WithLimit(1).Do}
-	for _, kind := range []string{"plain", "spin", "fair", "fenced", "read", "write", "multi", "quorum"} {
+	for _, kind := range doKinds[1:] {
 		all[kind] = primitive{kind: kind, name: kind}.lock(clients).Do
 	}
 	return all
@@ -50,10 +53,10 @@ func (s scene) duringOutage(clients []*holdfast.Client, do doFunc, result error)
 	})
 }
 
-func TestOmittedReleaseErrorIsObservedAndLoggedRarely(t *testing.T) {
+func TestFailedReleaseIsObservedAndLoggedRarely(t *testing.T) {
 	play(t, func(s scene) {
 		var observed atomic.Int32
-		c := s.client("app", holdfast.WithoutReleaseErrors(), holdfast.WithInstrumentation(holdfast.Instrumentation{Observe: func(e holdfast.Event) {
+		c := s.client("app", holdfast.WithInstrumentation(holdfast.Instrumentation{Observe: func(e holdfast.Event) {
 			if released, ok := e.(holdfast.Released); ok && errors.Is(released.Err, holdfast.ErrUncertain) {
 				observed.Add(1)
 			}
@@ -82,23 +85,36 @@ func TestOmittedReleaseErrorIsObservedAndLoggedRarely(t *testing.T) {
 	})
 }
 
-func TestCompositeOmitsReleaseErrorOnlyIfEveryClientDoes(t *testing.T) {
+func TestFailedReleaseOfACompositeIsLoggedOnce(t *testing.T) {
 	t.Parallel()
-	type wrapper struct{ holdfast.Locker }
-	playSeriallyOn(t, 3, func(s scene) {
-		with, without := s.clients("with", holdfast.WithoutReleaseErrors()), s.clients("without")
-		for last, want := range map[*holdfast.Client]error{with[2]: nil, without[2]: holdfast.ErrReleaseFailed} {
-			a, b, c := with[0].Lock("x"), with[1].Lock("x"), last.Lock("x")
-			for name, l := range map[string]holdfast.Locker{
-				"multi":   with[0].MultiLock(a, b, c),
-				"nested":  with[0].MultiLock(a, with[0].MultiLock(b, c)),
-				"wrapped": with[0].MultiLock(wrapper{a}, wrapper{c}),
-				"quorum":  rlock.Quorum(a, b, c),
-			} {
-				require.ErrorIs(s, s.duringOutage([]*holdfast.Client{with[0], with[1], last}, l.Do, nil), want, name)
-			}
+	for name, combine := range map[string]func(c *holdfast.Client, a, b holdfast.Locker) holdfast.Locker{
+		"multi":  func(c *holdfast.Client, a, b holdfast.Locker) holdfast.Locker { return c.MultiLock(a, b) },
+		"nested": func(c *holdfast.Client, a, b holdfast.Locker) holdfast.Locker { return c.MultiLock(a, c.MultiLock(b)) },
+		"wrapped": func(c *holdfast.Client, a, b holdfast.Locker) holdfast.Locker {
+			return c.MultiLock(opaque{a}, opaque{b})
+		},
+		"quorum": func(_ *holdfast.Client, a, b holdfast.Locker) holdfast.Locker { return rlock.Quorum(a, b) },
+	} {
+		playSeriallyOn(t, 2, func(s scene) {
+			clients := s.clients("app")
+			l := combine(clients[0], clients[0].Lock("x"), clients[1].Lock("x"))
+			require.NoError(s, s.duringOutage(clients, l.Do, nil), name)
+			require.Len(s, s.logged("a release failed"), 1, name)
+		})
+	}
+}
+
+func TestDoReturnsTheResultOfItsFunctionIfRedisStallsDuringTheRelease(t *testing.T) {
+	for _, result := range []error{nil, errors.New("the work failed")} {
+		for _, kind := range doKinds {
+			playWithDefaultLog(t, fmt.Sprint(kind, "/", result), 3, func(s scene) {
+				clients := s.Process(bubble.RoundTrip)
+				require.Equal(s, result, s.duringOutage(clients, everyDo(clients)[kind], result))
+				s.requireShown("a release failed")
+				require.NoError(s, everyDo(s.Process(bubble.RoundTrip))[kind](s.Ctx, nothing, holdfast.Wait(time.Second)), "the release has gone on")
+			})
 		}
-	})
+	}
 }
 
 func TestDoReportsAHoldThatHadEnded(t *testing.T) {
@@ -110,12 +126,11 @@ func TestDoReportsAHoldThatHadEnded(t *testing.T) {
 	for want, end := range ends {
 		for _, kind := range []string{"plain", "read", "multi", "quorum", "permit"} {
 			playSeriallyOn(t, 3, func(s scene) {
-				clients := s.clients("app", holdfast.WithoutReleaseErrors())
+				clients := s.clients("app")
 				err := everyDo(clients)[kind](s.Ctx, func(context.Context) error {
 					return errors.Join(end(clients[0]), end(clients[1]), end(clients[2]))
 				})
 				require.ErrorIs(s, err, want, kind)
-				require.NotErrorIs(s, err, holdfast.ErrReleaseFailed, kind)
 			})
 		}
 	}
@@ -128,7 +143,15 @@ func TestCauseOfTheContextIsNotTheOutcomeOfARelease(t *testing.T) {
 	cause := errors.Join(append(foreign, own, &holdfast.NotAcquiredError{}, &holdfast.NotHeldError{Reason: holdfast.Lost})...)
 	playSeriallyOn(t, 3, func(s scene) {
 		clients := s.clients("app")
-		for kind, do := range everyDo(clients) {
+		for _, kind := range doKinds {
+			do := func(ctx context.Context, fn func(context.Context) error) error { // returns the error of the release
+				if kind == "permit" {
+					permit := must(clients[0].ExpirableSemaphore(kind).WithLimit(1).Acquire(ctx))
+					return errors.Join(fn(permit.Context()), permit.Release(ctx))
+				}
+				h := s.must(primitive{kind: kind, name: kind}.lock(clients).Lock(ctx))
+				return errors.Join(fn(h.Context()), h.Unlock(ctx))
+			}
 			for _, delay := range []time.Duration{0, bubble.RoundTrip} { // before and during the release
 				err := s.duringOutage(clients, func(ctx context.Context, fn func(context.Context) error, _ ...rlock.Option) error {
 					ctx, cancel := context.WithCancelCause(ctx)
@@ -142,7 +165,7 @@ func TestCauseOfTheContextIsNotTheOutcomeOfARelease(t *testing.T) {
 						return fn(ctx)
 					})
 				}, nil)
-				for _, want := range []error{holdfast.ErrReleaseFailed, context.Canceled, own} {
+				for _, want := range []error{context.Canceled, own} {
 					require.ErrorIs(s, err, want, kind)
 				}
 				for _, sentinel := range foreign {
@@ -212,7 +235,7 @@ func TestLeaseThatExpiresDuringTheReleaseIsNoLoss(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"plain", "permit"} {
 		playSeriallyOn(t, 3, func(s scene) {
-			clients := s.clients("app", holdfast.WithoutReleaseErrors())
+			clients := s.clients("app")
 			require.NoError(s, everyDo(clients)[kind](s.Ctx, func(context.Context) error {
 				s.Link(clients[0]).SetRoundTrip(time.Second)
 				time.Sleep(900 * time.Millisecond)

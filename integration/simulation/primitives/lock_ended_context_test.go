@@ -35,7 +35,8 @@ func stall(s scene, p *faultproxy.Proxy) (resume func()) {
 // The waits of nested releases don't add up.
 func TestNestedDoReturnsWhenItsContextEnds(t *testing.T) {
 	playEach(t, 1, lockers, func(s scene, kind func(*holdfast.Client) holdfast.Locker) {
-		p, c := s.via()
+		observe, released := releaseErrors()
+		p, c := s.via(observe)
 		outer, inner := c.Lock("outer"), kind(c)
 		ctx, cancel := context.WithCancel(s.Ctx)
 		defer cancel()
@@ -49,8 +50,9 @@ func TestNestedDoReturnsWhenItsContextEnds(t *testing.T) {
 			})
 		})
 		s.RequireElapsed(start, grace, 0, "Do returned")
-		require.ErrorIs(s, err, holdfast.ErrUncertain)
-		require.ErrorIs(s, err, context.Canceled)
+		require.NoError(s, err)
+		require.ErrorIs(s, released(), holdfast.ErrUncertain)
+		require.ErrorIs(s, released(), context.Canceled)
 		resume()
 		time.Sleep(bubble.Moment)
 		for _, l := range []holdfast.Locker{outer, inner} {

@@ -86,7 +86,7 @@ func TestQuorumSaysWhenIsHeldDependsOnASilentMember(t *testing.T) {
 	})
 }
 
-func TestDoTellsThatOnlyTheReleaseFailed(t *testing.T) {
+func TestDoFailsOnlyIfItsFunctionFailedOrItsHoldEnded(t *testing.T) {
 	errWork := errors.New("the work failed")
 	playKinds(t, nil, func(s scene, k kind, connect func(...holdfast.Option) process) {
 		do := func(name string, after time.Duration, result error) error {
@@ -97,35 +97,22 @@ func TestDoTellsThatOnlyTheReleaseFailed(t *testing.T) {
 				return result
 			})
 		}
-		err := do("done", 0, nil)
-		require.ErrorIs(s, err, holdfast.ErrReleaseFailed)
-		require.ErrorIs(s, err, holdfast.ErrUncertain)
-
-		nested := k.lock(connect(), "outer").Do(s.Ctx, func(context.Context) error { return err })
-		require.NotErrorIs(s, nested, holdfast.ErrReleaseFailed, "the outer function has failed")
-		require.ErrorIs(s, nested, holdfast.ErrUncertain)
-
-		err = do("failed", 0, errWork)
-		require.NotErrorIs(s, err, holdfast.ErrReleaseFailed)
-		require.ErrorIs(s, err, errWork)
-
-		err = do("lost", time.Minute, nil)
-		require.NotErrorIs(s, err, holdfast.ErrReleaseFailed)
-		require.ErrorIs(s, err, holdfast.ErrLost)
+		require.NoError(s, do("done", 0, nil))
+		require.Same(s, errWork, do("failed", 0, errWork))
+		require.ErrorIs(s, do("lost", time.Minute, nil), holdfast.ErrLost)
 
 		p := connect()
-		err = k.lock(p, "closed").Do(s.Ctx, func(context.Context) error {
+		err := k.lock(p, "closed").Do(s.Ctx, func(context.Context) error {
 			for _, c := range p {
 				require.NoError(s, c.Close())
 			}
 			return nil
 		})
-		require.Error(s, err)
-		require.NotErrorIs(s, err, holdfast.ErrReleaseFailed)
+		require.ErrorIs(s, err, holdfast.ErrClosed)
 	})
 }
 
-func TestGuardAndPermitTellThatOnlyTheReleaseFailed(t *testing.T) {
+func TestGuardSucceedsIfOnlyTheReleaseFails(t *testing.T) {
 	play(t, func(s scene) {
 		c := s.Connect()
 		guarded := holdfast.Guard(c, func(name string) string { return name }, func(context.Context, string) (int, error) {
@@ -133,16 +120,8 @@ func TestGuardAndPermitTellThatOnlyTheReleaseFailed(t *testing.T) {
 			return 42, nil
 		})
 		result, err := guarded(s.Ctx, "n")
-		require.ErrorIs(s, err, holdfast.ErrReleaseFailed)
-		require.ErrorIs(s, err, holdfast.ErrUnavailable)
+		require.NoError(s, err)
 		require.Equal(s, 42, result)
-
-		c = s.Connect()
-		err = c.ExpirableSemaphore("permits").WithLimit(1).Do(s.Ctx, func(context.Context) error {
-			cutOff(s, process{c})
-			return nil
-		})
-		require.ErrorIs(s, err, holdfast.ErrReleaseFailed)
 	})
 }
 

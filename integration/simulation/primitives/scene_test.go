@@ -2,10 +2,13 @@ package primitives
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime/debug"
 	"slices"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -116,4 +119,23 @@ func sized[T any](full, withRace T) T {
 		return withRace
 	}
 	return full
+}
+
+// releaseErrors returns an option for a client, and a function that joins the errors of its Released events so far.
+func releaseErrors() (holdfast.Option, func() error) {
+	var mu sync.Mutex
+	var all error
+	observe := func(e holdfast.Event) {
+		if released, ok := e.(holdfast.Released); ok {
+			mu.Lock()
+			defer mu.Unlock()
+			all = errors.Join(all, released.Err)
+		}
+	}
+	return holdfast.WithInstrumentation(holdfast.Instrumentation{Observe: observe}), func() error {
+		synctest.Wait()
+		mu.Lock()
+		defer mu.Unlock()
+		return all
+	}
 }

@@ -199,7 +199,7 @@ func TestUnreplicatedResultIsNotReplayed(t *testing.T) {
 			replica.CutOff()
 			return []byte("paid"), nil
 		}
-		require.ErrorIs(s, bubble.ErrOf(c.Idempotent(s.Ctx, "n", time.Hour, run)), holdfast.ErrNotReplicated)
+		require.NoError(s, bubble.ErrOf(c.Idempotent(s.Ctx, "n", time.Hour, run)), "the work has succeeded")
 		require.ErrorIs(s, bubble.ErrOf(other.Idempotent(s.Ctx, "n", time.Hour, run)), holdfast.ErrNotReplicated)
 		replica.Reconnect()
 		result, err := other.Idempotent(s.Ctx, "n", time.Hour, run)

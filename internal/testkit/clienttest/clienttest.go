@@ -2,6 +2,8 @@
 package clienttest
 
 import (
+	"context"
+	"errors"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
@@ -10,6 +12,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/rlock"
 )
 
 // Options returns options with which no timer of a client decides a test, followed by opts. No lease expires, no call
@@ -48,3 +51,12 @@ func Open(tb testing.TB, url string, opts ...holdfast.Option) *holdfast.Client {
 
 // NoTimeouts keeps go-redis from failing or repeating a command whose reply is slow.
 func NoTimeouts(o *redis.Options) { o.ReadTimeout, o.WriteTimeout = redistest.Hang, redistest.Hang }
+
+// DoConfirmed is l.Do that also returns the error of a failed release, so nil proves that Redis has confirmed the release.
+func DoConfirmed(ctx context.Context, l holdfast.Locker, fn func(context.Context) error, opts ...rlock.Option) error {
+	h, err := l.Lock(ctx, opts...)
+	if err != nil {
+		return err
+	}
+	return errors.Join(fn(h.Context()), h.Unlock(ctx))
+}
