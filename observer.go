@@ -83,6 +83,8 @@ type (
 // WithObserver makes the client call f with an [Event] whenever a hold or permit changes state. By default there is no
 // observer, and events cost nothing. For OpenTelemetry, use module holdfastotel.
 //
+// f must ignore unknown types of event, and should select primitives by Subject.Kind.
+//
 // Each Acquired is followed by exactly one Released or HoldLost, at the latest during Close. That doesn't apply to
 // plain semaphores, rate limiters and quotas, whose permits have no holder. Each member of a MultiLock and each
 // expirable permit has its own events. To keep a gauge of the locks and permits that callers are waiting for, add

@@ -93,6 +93,8 @@ type (
 
 // MarshalJSON encodes i as an object, with times in RFC 3339 and durations in milliseconds. Names and owners that
 // aren't valid UTF-8 are escaped as in Go. The field nameBase64 then has the exact bytes of the name.
+//
+// A semaphore that is used only with WithLimit has no "value". Read "permitCount", its number of acquired permits.
 func (i Info) MarshalJSON() ([]byte, error) {
 	j := jsonInfo{
 		Name:      i.Name,

@@ -15,7 +15,8 @@ import (
 
 // MultiLock acquires several locks together: either all of them or none, like Redisson's RedissonMultiLock. The members
 // can be of any kind, including your own [Locker], and can belong to different clients and servers. A lock that is
-// passed twice is acquired once. The limit is 10,000 members.
+// passed twice is acquired once. The limit is 10,000 members. Your own Locker must accept [Wait] while other members
+// are held.
 //
 // A call with the hold's context can re-enter any member. That context is canceled as soon as any member is lost or
 // released. A fixed lease starts when the last member is acquired. The fencing token is 0, so get the token of each
