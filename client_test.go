@@ -6,10 +6,8 @@ import (
 	"go/token"
 	"go/types"
 	"io"
-	"log/slog"
 	"os"
 	"os/exec"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -84,7 +82,7 @@ func TestHoldSurvivesRotatedCredentials(t *testing.T) {
 	require.NoError(t, h.Unlock(ctx))
 }
 
-func TestMultiDBClientWorksButIsReportedAsUnsafe(t *testing.T) {
+func TestMultiDBClientIsRefused(t *testing.T) {
 	t.Parallel()
 	multi, err := redis.NewMultiDBClient(t.Context(), &redis.MultiDBOptions{Clients: []redis.MultiDBClientConfig{
 		{Options: &redis.Options{Addr: redistest.Start(t).Addr()}},
@@ -94,19 +92,9 @@ func TestMultiDBClientWorksButIsReportedAsUnsafe(t *testing.T) {
 	defer multi.Close()
 	type wrapper struct{ redis.UniversalClient }
 	for _, rdb := range []redis.UniversalClient{multi, wrapper{multi}} {
-		var log strings.Builder
-		logger := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelError}))
-		client, err := holdfast.New(rdb, holdfast.WithLogger(logger), holdfast.WithCommandTimeout(redistest.Hang))
-		require.NoError(t, err)
-		require.NoError(t, client.Lock("n").Do(t.Context(), func(context.Context) error { return nil }))
-		require.NoError(t, client.Ping(t.Context()))
-		checks, err := client.Diagnose(t.Context())
-		require.NoError(t, err)
-		topology := checks[slices.IndexFunc(checks, func(c holdfast.Check) bool { return c.Name == "topology" })]
-		require.Equal(t, holdfast.CheckWarning, topology.Status)
-		require.Contains(t, topology.Detail, "MultiDBClient")
-		require.NoError(t, client.Close())
-		require.Contains(t, log.String(), "MultiDBClient")
+		_, err := holdfast.New(rdb)
+		require.ErrorIs(t, err, holdfast.ErrInvalid)
+		require.ErrorContains(t, err, "MultiDBClient")
 	}
 }
 

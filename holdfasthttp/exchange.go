@@ -17,7 +17,7 @@ import (
 // exchange is one request with a key, and its response.
 //
 // A request has two names in Redis. The shared one depends on the path that the middleware sees, so several resources
-// can have the same. All releases lock it, and the first response is stored there with its resource. A request that
+// can have the same. The last release locks it too, and the first response is stored there with its resource. A request that
 // finds the response of another resource uses its own name.
 //
 // The shared response expires before those under own names. So a request that has locked one name reads the other before
@@ -200,7 +200,7 @@ func (x *exchange) serveDuplicate(ctx context.Context) {
 			x.unavailable(err)
 		case status.State == result.Stored && !stored.isForOther(x.resource):
 			x.replay(stored)
-		case resourceTag != x.resourceTag: // free, or used for another resource, or by a release that sets no label
+		case resourceTag != x.resourceTag: // free, or used for another resource
 			continue
 		case payloadTag != x.payloadTag:
 			x.mismatch()

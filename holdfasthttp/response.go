@@ -21,7 +21,7 @@ type response struct {
 	Body        []byte
 	TooLarge    bool // the fields and Body are omitted
 
-	// Responses that earlier releases have stored lack these fields.
+	// Responses of format 3 lack these fields.
 	Resource string // see resourceOf
 	Partial  bool   // see fingerprint.isPartial
 	Trailer  map[string][]string

@@ -152,10 +152,10 @@ func TestInspectCountsOnlyLiveTicketsOfClients(t *testing.T) {
 }
 
 // Only the first queued client listens, and not at once.
-func TestQueuedClientMakesAnOldHoldStuck(t *testing.T) {
+func TestQueuedClientMakesAnOldHoldStalled(t *testing.T) {
 	i := holdfast.Info{Kind: holdfast.KindLock, TTL: time.Minute, LongHolds: make([]holdfast.LongHold, 1)}
-	i.LongHolds[0].Age = 2 * inspect.HungAfter
-	require.False(t, i.IsStuck())
+	i.LongHolds[0].Age = 2 * inspect.StalledAfter
+	require.False(t, i.IsStalled(inspect.StalledAfter))
 	i.QueuedClients = 1
-	require.True(t, i.IsStuck())
+	require.True(t, i.IsStalled(inspect.StalledAfter))
 }

@@ -31,7 +31,7 @@ func TestInspectShowsAQuotaWithItsPauseAndWaiters(t *testing.T) {
 	require.NoError(t, err)
 	require.Regexp(t, `^"api": quota, paused for (1h|59m)\S+; all: 1 of 5, resets in \d+ days; tokens: 40 of 100, resets in (40h|39h)[^,]+$`, i.String())
 	require.InDelta(t, time.Hour, i.PausedUntil.Sub(i.At), float64(redistest.Hang))
-	require.False(t, i.Held() || i.IsStuck())
+	require.False(t, i.Held() || i.IsStalled(0))
 	text, err := json.Marshal(i)
 	require.NoError(t, err)
 	require.Regexp(t, `"kind":"quota".*\{"limit":"tokens","used":40,"at":"[^"]+Z","resets":"[^"]+Z","capacity":100\}\],"pausedUntil":"`, string(text))

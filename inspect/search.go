@@ -143,4 +143,4 @@ func skipHelper(key string) string {
 }
 
 // private matches the suffixed helper keys that no other program would create.
-var private = regexp.MustCompile(`(?s):holdfast:(\{.*\}:)?(alive|writers|readers|leader|opened|priority|queue(:\d+)?(:tickets)?|queue:limits|group|job|result|last:[\w-]+|rate:\S+)$|:rwlock_timeout:\d+$`)
+var private = regexp.MustCompile(`(?s):holdfast:(\{.*\}:)?(alive|writers|readers|leader|opened|queue(:\d+)?(:tickets)?|queue:limits|group|job|result|last:[\w-]+|rate:\S+)$|:rwlock_timeout:\d+$`)

@@ -79,7 +79,7 @@ func (i Info) turnover(d time.Duration) turnover {
 	switch {
 	case i.HeldLongerThan(d) && (!isShared || i.Mode == read && hasOldWait):
 		return turnoverStopped // the waiter needs the oldest hold to end, whatever younger ones do
-	case isShared && i.HoldEnded, slices.ContainsFunc(i.LongHolds, func(h LongHold) bool { return h.Expected || h.hasMemberWithin(d) }):
+	case isShared && i.HoldEnded, slices.ContainsFunc(i.LongHolds, func(h LongHold) bool { return h.Expected || h.Youngest <= d }):
 		return turnoverNormal
 	case i.AgeUnknown():
 		return turnoverUnknown
@@ -93,15 +93,9 @@ func (i Info) turnover(d time.Duration) turnover {
 	return turnoverStopped
 }
 
-// hasMemberWithin reports whether one of the holds that h stands for is known to be no older than d.
-func (h LongHold) hasMemberWithin(d time.Duration) bool {
-	return h.Age <= d || h.HasYoungest && h.Youngest <= d
-}
-
 // hasReaderOfUnknownAge reports whether a client has more read holds than its report gives ages for. All readers of a
 // client share one holder ID.
 func (i Info) hasReaderOfUnknownAge() bool {
 	reported := i.reportedCounts()
-	return slices.ContainsFunc(i.Holders, func(h Holder) bool { return h.isActive() && h.Count > reported[report.Shorten(h.Owner)] }) ||
-		slices.ContainsFunc(i.LongHolds, func(h LongHold) bool { return h.Count > 1 && !h.HasYoungest })
+	return slices.ContainsFunc(i.Holders, func(h Holder) bool { return h.isActive() && h.Count > reported[report.Shorten(h.Owner)] })
 }

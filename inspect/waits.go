@@ -69,9 +69,8 @@ type LongHold struct {
 	Owner string
 
 	// Youngest is the age of the newest of these holds. The client's holds of the same name that are too young to be
-	// reported count too. Youngest is valid only if HasYoungest is set: some versions of holdfast don't report it.
-	Youngest    time.Duration
-	HasYoungest bool
+	// reported count too.
+	Youngest time.Duration
 }
 
 // String returns a short description, such as: orders-1 for 5m2s at shop/pay.go:42.
@@ -108,8 +107,7 @@ type SlowWait struct {
 	BlockedBy []LongHold
 	// Blocker is the holder ID that Redis last named, if any. It identifies a holder that has no report, such as Redisson.
 	Blocker string
-	// BehindWriter reports that the calls are readers that must let a waiting writer go first. Releases up to ccab8875
-	// don't report that.
+	// BehindWriter reports that the calls are readers that must let a waiting writer go first.
 	BehindWriter bool
 }
 

@@ -80,9 +80,7 @@ func newCall(r *report.Report, i *report.Item, now int64) Call {
 
 func newLongHold(h report.Holder, now int64) LongHold {
 	long := LongHold{Call: newCall(h.Report, &h.Item, now), Owner: string(h.Owner)}
-	if h.Youngest != nil {
-		long.Youngest, long.HasYoungest = time.Duration(*h.Youngest)*time.Millisecond+long.ReportAge, true
-	}
+	long.Youngest = time.Duration(h.Youngest)*time.Millisecond + long.ReportAge
 	return long
 }
 

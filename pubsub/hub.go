@@ -104,20 +104,6 @@ func (h *Hub) Subscribe(channel string) *Subscription {
 	return s
 }
 
-// Channels returns the number of channels that are subscribed or about to be. A channel
-// stays subscribed for a short time after its last subscription is closed.
-//
-// Deprecated: Count your own subscriptions, or ask the server with PUBSUB CHANNELS.
-func (h *Hub) Channels() int {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	n := 0
-	for _, l := range h.links {
-		n += len(l.topics)
-	}
-	return n
-}
-
 // topicLocked returns the topic of channel, creating it if necessary.
 func (h *Hub) topicLocked(channel string) *topic {
 	for _, l := range h.links {

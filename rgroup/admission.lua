@@ -2,7 +2,7 @@
 --
 -- KEYS[1]  group   its field 'liveness' has one line for each member: 'client joined heard'. These
 --                  are the times of its first and last heartbeat, and joined is 0 once it is
---                  admitted. A member without a line, as of an earlier release, counts as
+--                  admitted. A member without a line, as in format 3, counts as
 --                  admitted and alive
 -- ARGV     none
 --

@@ -14,7 +14,6 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 const (
@@ -166,8 +165,6 @@ func (c checkup) checkTopology(ctx context.Context, srv server) Check {
 		return problem(Topology, Failed, err, "use a redis+sentinel:// URL or a failover client")
 	case srv.isReplica(): // even if it accepts writes: the clients of its primary don't see its locks
 		return problem(Topology, Failed, fmt.Errorf("%w: the server is a replica", errs.ErrUnavailable), c.replicaAdvice())
-	case transport.IsMultiDB(c.transport.Bare()): // its databases may be clusters, so it isn't checked as a lone node
-		return advised(Topology, transport.MultiDBProblem, transport.MultiDBAdvice)
 	case c.svc.Runner.IsCluster:
 		return passed(Topology, "a cluster; every primary that can get a lock was checked")
 	case srv.mode() == "cluster":

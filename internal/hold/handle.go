@@ -39,7 +39,7 @@ func ParseHandle(s string) (Handle, error) {
 	b, err := base64.RawURLEncoding.DecodeString(text)
 	decoded := ok && err == nil && json.Unmarshal(b, &h) == nil
 	if h.Kind == "write" {
-		// The first release put the whole hash field into a writer's handle. The scripts add the suffix.
+		// In format 1, a writer's handle has the whole hash field. The scripts add the suffix.
 		h.HolderID = strings.TrimSuffix(h.HolderID, ":write")
 	}
 	complete := len(h.Members) > 0 || (h.HolderID != "" && h.Kind != MultiKind)

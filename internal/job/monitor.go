@@ -75,9 +75,6 @@ func (p *process) poll(ctx context.Context) error {
 		return err
 	}
 	r, now, err := read(ctx, p.lock.Object(), "")
-	if r.afterNext.IsZero() && r.earliest.Equal(before.record.earliest) { // see look
-		r.afterNext = before.record.afterNext
-	}
 	if r.exists() {
 		p.latest.CompareAndSwap(before, &view{r, holder, now, time.Now()}) // a view that was published meanwhile may be newer
 	}

@@ -9,8 +9,7 @@ import (
 
 // record is what Redis stores about a job. The zero value means that it was never seen.
 //
-// Its text is the fields in this order, separated by spaces. An older process may read only the first five, and
-// drop the others when it writes.
+// Its text is the fields in this order, separated by spaces. A record of format 5 has only the first five.
 type record struct {
 	// stamp is the server's time from which backoff counts. If it is zero, write.lua sets it.
 	stamp   time.Time

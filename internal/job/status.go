@@ -27,7 +27,7 @@ func (r record) status(now time.Time, holder string, lease time.Duration) Status
 	switch mayRun := lock.HasOwner(holder); {
 	case mayRun && r.runner != "":
 		allowance = 0
-	case mayRun: // a record of five fields doesn't say that a run has started
+	case mayRun: // a record of format 5 doesn't say that a run has started
 		due, allowance = r.afterNext, 0
 	case r.runner != "": // its process is gone
 		due = r.earliest

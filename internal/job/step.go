@@ -95,9 +95,6 @@ func (p *process) look(ctx context.Context, holder string) (*state, error) {
 	if next := p.Next(now); !next.After(now) || !p.Next(next).After(next) {
 		return nil, p.lock.Object().Invalid("run", "the schedule has no two due times after %v", now.UTC())
 	}
-	if r.exists() && r.afterNext.IsZero() { // the record has only five fields, and its run may hang
-		r.afterNext = p.Next(r.earliest)
-	}
 	s := &state{view{r, cmp.Or(holder, r.runner), now, time.Now()}, schedule(p.Next).plan(r, now, p.success.take())}
 	p.publish(s.view)
 	if r.exists() {

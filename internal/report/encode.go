@@ -77,7 +77,7 @@ func (s *Snapshot) item(i *LocalItem) Item {
 
 func (s *Snapshot) holdRecord(h *LocalHold) Hold {
 	youngest := max(s.Now.Sub(later(h.youngest, s.lastShort[h.Key])), 0).Milliseconds()
-	return Hold{Item: s.item(&h.LocalItem), Owner: Shorten(h.HolderID), Youngest: &youngest}
+	return Hold{Item: s.item(&h.LocalItem), Owner: Shorten(h.HolderID), Youngest: youngest}
 }
 
 func (s *Snapshot) waitRecord(g *waitGroup, breakable bool) Wait {

@@ -39,7 +39,7 @@ func TestGroupOfHoldsHasTheAgeOfItsYoungest(t *testing.T) {
 		require.NoError(t, json.Unmarshal([]byte(written.value()), &read))
 		youngest := make(map[Text]int64)
 		for _, h := range read.Holds {
-			youngest[h.Key] = *h.Youngest
+			youngest[h.Key] = h.Youngest
 		}
 		require.Equal(t, map[Text]int64{"one": 60_000, "long": 3000, "short": 200, "now": 0}, youngest)
 	})

@@ -87,11 +87,7 @@ func (v View) suspectEdges(explained map[Text]bool, stalledAfter time.Duration) 
 // mayBeChangingHands reports whether h is a permit whose client may have acquired one within d. The release of any
 // permit lets a waiter proceed, whereas a lock needs all its holders to leave.
 func (h Holder) mayBeChangingHands(now int64, d time.Duration) bool {
-	age := h.Age
-	if h.Youngest != nil {
-		age = *h.Youngest
-	}
-	mayBeRecent := h.Omitted > 0 || age+max(now-h.WrittenAt, 0) <= d.Milliseconds()
+	mayBeRecent := h.Omitted > 0 || h.Youngest+max(now-h.WrittenAt, 0) <= d.Milliseconds()
 	return !h.isLock() && mayBeRecent
 }
 

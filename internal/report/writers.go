@@ -42,14 +42,11 @@ func (all writers) between(reader Waiter, h Holder, now int64) (Waiter, bool) {
 // chooseVictim returns c, beginning with a writer if that must be its victim. The failure of a writer ends the cycle only
 // if no other waits or is about to, so it is the last resort.
 func (all writers) chooseVictim(c Cycle) Cycle {
-	// An earlier release leaves the cycle to any writer that began after its own wait.
-	first := c[0].Waiter
-	isEarlierRelease := c[len(c)-1].Blocker.Youngest == nil
+	if c[0].Waiter.Breakable {
+		return c
+	}
 	for i, s := range c {
-		w := s.Waiter
-		isLeftToWriter := isEarlierRelease && w.Began > first.Began
-		isNeeded := !first.Breakable || isLeftToWriter
-		if isNeeded && c.isQueuedWriter(i) && w.Breakable && len(all[w.Key]) == 1 {
+		if w := s.Waiter; c.isQueuedWriter(i) && w.Breakable && len(all[w.Key]) == 1 {
 			return slices.Concat(c[i:], c[:i])
 		}
 	}

@@ -20,7 +20,7 @@
 //	front      the first ticket. Only its client listens on the shared channel, where every release is announced.
 //	           While the queue moves, it listens on its own channel instead.
 //	second     the ticket behind the front of a limiter. No release moves that queue, so it steps in if the front doesn't.
-//	outsiders  subscribers of the shared channel that have no ticket: Redisson, earlier releases, clients with
+//	outsiders  subscribers of the shared channel that have no ticket: Redisson, and clients with
 //	           another limit or without permission for the queue. They share one ticket, which has a short grace.
 //
 // Every script that touches the queue walks it from the front. It removes dead tickets, moves those whose callers are

@@ -78,12 +78,6 @@ func IsFailover(rdb redis.UniversalClient) bool {
 	return ok && c.Options().Addr == "FailoverClient" // the placeholder that go-redis uses
 }
 
-// The problem with a MultiDBClient, and its remedy.
-const (
-	MultiDBProblem = "a *redis.MultiDBClient fails over between separate databases, so two processes can hold the same lock"
-	MultiDBAdvice  = "give holdfast its own client for one of the databases"
-)
-
 // IsMultiDB reports whether rdb is or wraps a MultiDBClient.
 func IsMultiDB(rdb redis.UniversalClient) bool { return isMultiDB(Unwrap(rdb)) }
 

@@ -150,7 +150,7 @@ func TestCreationsThatWaitForEachOtherAreBroken(t *testing.T) {
 				fields, err := s.Servers[0].DB().HKeys(inspect.ReportsName)
 				require.NoError(s, err)
 				for _, field := range fields {
-					assert.NotContains(s, s.Servers[0].DB().HGet(inspect.ReportsName, field), `"kind":"ensure"`, "earlier releases follow only waits for locks")
+					assert.NotContains(s, s.Servers[0].DB().HGet(inspect.ReportsName, field), `"kind":"ensure"`, "the last release follows only waits for locks")
 				}
 
 				time.Sleep(2500*time.Millisecond + 2*bubble.Moment)

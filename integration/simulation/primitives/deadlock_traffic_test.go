@@ -172,7 +172,7 @@ func TestDeadlockIsFoundInALargeFleet(t *testing.T) {
 	}
 }
 
-// Earlier releases detect cycles in the part "waits", and write theirs only while there are fewer than 100 of those.
+// A client detects cycles in the part "waits", and writes its own only while there are fewer than 100 of those.
 func TestIdleCandidatesLeaveRoomForOthers(t *testing.T) {
 	play(t, func(s scene) {
 		for i := range 110 {

@@ -2,7 +2,6 @@ package primitives
 
 import (
 	"context"
-	"fmt"
 	"testing"
 	"time"
 
@@ -93,20 +92,6 @@ func TestRetiredScheduleLeavesNoOverdueTime(t *testing.T) {
 	})
 }
 
-// c9a80e6 writes five fields, and runs a job without recording the start.
-func TestRunOfAnEarlierReleaseIsNotOverdue(t *testing.T) {
-	playJobs(t, func(f *jobFleet) {
-		const interval = 5 * time.Minute
-		require.NoError(f, f.Admin.Set(f.Ctx, recordKey, fmt.Sprint(1, 1, 0, f.begin.Add(interval).UnixNano(), 0), 0).Err())
-		_, requireStatus := f.watch("*/5 * * * *", succeed)
-		time.Sleep(time.Minute)
-		_, err := f.Connect().Lock(jobName).Lock(holdfast.WithOwner(f.Ctx), holdfast.Lease(day))
-		require.NoError(f, err)
-		requireStatus(2*interval-time.Minute, times{next: interval})
-		requireStatus(2*interval+time.Minute, times{next: interval, overdue: 2 * interval})
-	})
-}
-
 // A process can wait for the lock through several runs, so the run that it last saw may have ended.
 func TestPunctualJobIsNotOverdueInAProcessThatWaits(t *testing.T) {
 	playJobs(t, func(f *jobFleet) {
@@ -145,16 +130,6 @@ func TestScheduleThatRetiresAfterARetryLeavesNoOverdueTime(t *testing.T) {
 		require.NoError(f, err)
 		require.Zero(f, info.Job.OverdueSince)
 		require.Equal(f, time.Hour, info.Job.NextDue.Sub(f.begin))
-	})
-}
-
-func TestHungRunOfAnEarlierReleaseIsOverdue(t *testing.T) {
-	playJobs(t, func(f *jobFleet) {
-		require.NoError(f, f.Admin.Set(f.Ctx, recordKey, fmt.Sprint(1, 1, 0, f.begin.Add(time.Minute).UnixNano(), 0), 0).Err())
-		_, err := f.Connect().Lock(jobName).Lock(holdfast.WithOwner(f.Ctx), holdfast.Lease(day))
-		require.NoError(f, err)
-		_, requireStatus := f.watch("* * * * *", succeed)
-		requireStatus(3*time.Minute, times{next: time.Minute, overdue: 2 * time.Minute})
 	})
 }
 

@@ -3,7 +3,6 @@ package primitives
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"testing"
 	"time"
 
@@ -111,34 +110,18 @@ func TestSemaphoreIsStalledOnlyIfNoPermitChangesHands(t *testing.T) {
 
 // The readers of one client and one line are reported as one, with the age of the oldest.
 func TestReadersAreStalledOnlyIfAllAreOld(t *testing.T) {
-	t.Parallel()
-	youngest := regexp.MustCompile(`,"youngestMs":\d+`)
-	for release, want := range map[string]string{"current": "fine", "earlier": "unknown"} {
-		t.Run(release, func(t *testing.T) {
-			playSerially(t, func(s scene) {
-				readers, api := s.client("readers"), s.client("api")
-				verdict := func() string {
-					if db := s.Servers[0].DB(); release == "earlier" {
-						fields, err := db.HKeys(inspect.ReportsName)
-						require.NoError(s, err)
-						for _, f := range fields {
-							db.HSet(inspect.ReportsName, f, youngest.ReplaceAllString(db.HGet(inspect.ReportsName, f), ""))
-						}
-					}
-					return s.verdict(api, "x")
-				}
-				for _, pause := range []time.Duration{pastStalled, time.Second} {
-					s.must(readers.RWLock("x").Read().Lock(s.Ctx))
-					time.Sleep(pause)
-				}
-				s.waitFor(api.RWLock("x").Write())
-				time.Sleep(2500 * time.Millisecond)
-				require.Equal(s, want, verdict())
-				time.Sleep(pastStalled)
-				require.Equal(s, "stalled", verdict())
-			})
-		})
-	}
+	play(t, func(s scene) {
+		readers, api := s.client("readers"), s.client("api")
+		for _, pause := range []time.Duration{pastStalled, time.Second} {
+			s.must(readers.RWLock("x").Read().Lock(s.Ctx))
+			time.Sleep(pause)
+		}
+		s.waitFor(api.RWLock("x").Write())
+		time.Sleep(2500 * time.Millisecond)
+		require.Equal(s, "fine", s.verdict(api, "x"))
+		time.Sleep(pastStalled)
+		require.Equal(s, "stalled", s.verdict(api, "x"))
+	})
 }
 
 // Two processes each hold one lock and wait for the other's, and no context connects the calls.

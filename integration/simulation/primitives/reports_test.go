@@ -63,7 +63,7 @@ func TestHungHolderWithRequestsBehindIt(t *testing.T) {
 				require.NoError(s, err)
 				require.Contains(s, info.String(), "age 1m30s, taken at "+heldAt)
 				require.Contains(s, info.String(), "50 waiting, expires in")
-				require.True(s, info.IsStuck())
+				require.True(s, info.IsStalled(2*time.Second))
 				require.Empty(s, s.waits(s.client("unprefixed")).Waits)
 
 				lines := s.logged("slow wait")
@@ -187,7 +187,7 @@ func TestOtherPrimitivesAreShown(t *testing.T) {
 		require.Equal(s, []string{"a", heldAt}, []string{h.Label(), h.Where})
 		leader, err := a.Inspect(s.Ctx, "leader")
 		require.NoError(s, err)
-		require.False(s, leader.IsStuck())
+		require.False(s, leader.IsStalled(2*time.Second))
 	})
 }
 

@@ -5,9 +5,6 @@ import (
 	"time"
 )
 
-// HungAfter is how long a hold must last, while others wait for it, for [Info.IsStuck] to report it.
-const HungAfter = 2 * time.Second
-
 // Age returns the age of the oldest reported hold or permit, or 0 if there is none.
 func (i Info) Age() time.Duration {
 	if len(i.LongHolds) == 0 {
@@ -43,11 +40,4 @@ func (i Info) NeverExpires() bool {
 // [Call]).
 func (i Info) HeldLongerThan(d time.Duration) bool {
 	return slices.ContainsFunc(i.LongHolds, func(h LongHold) bool { return !h.Expected && h.Age > d })
-}
-
-// IsStuck reports whether the name needs attention: it is part of a deadlock, it is held without expiry, or it has a
-// waiter or a listener while a hold is older than [HungAfter]. A holder that is merely slow looks the same as a holder
-// that hangs, so IsStuck also reports many names that are only busy. [Info.IsStalled] leaves those names out.
-func (i Info) IsStuck() bool {
-	return len(i.Deadlocks) > 0 || i.NeverExpires() || i.HeldLongerThan(HungAfter) && (i.Waiting() > 0 || i.Listeners > 0)
 }
