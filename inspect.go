@@ -60,7 +60,7 @@ const (
 //   - [ErrUnavailable] if Redis doesn't reply within the command timeout.
 //   - [ErrDenied], [ErrClosed], or the context's error.
 func (c *Client) Inspect(ctx context.Context, name string) (Info, error) {
-	return inspect.One(ctx, c.services, name)
+	return c.reader().One(ctx, name)
 }
 
 // Locks iterates over the locks, semaphores, latches, rate limiters, quotas and jobs whose names match a Redis glob
@@ -86,7 +86,7 @@ func (c *Client) Inspect(ctx context.Context, name string) (Info, error) {
 //     several nodes hang, or if one hangs and a client from [New] has a ReadTimeout above the command timeout.
 //   - [ErrDenied], [ErrClosed], or the context's error.
 func (c *Client) Locks(ctx context.Context, pattern string) iter.Seq2[Info, error] {
-	return inspect.All(ctx, c.services, pattern)
+	return c.reader().All(ctx, pattern)
 }
 
 // Watch yields the current state of the primitive with the given name, and then blocks and yields the state after each
@@ -106,7 +106,7 @@ func (c *Client) Locks(ctx context.Context, pattern string) iter.Seq2[Info, erro
 //   - [ErrDenied] before the first successful read.
 //   - [ErrClosed], or the context's error.
 func (c *Client) Watch(ctx context.Context, name string) iter.Seq2[Info, error] {
-	return inspect.Watch(ctx, c.services, name)
+	return c.reader().Watch(ctx, name)
 }
 
 // HeldLock describes a hold of this client. See [Client.Holds]. Its fields are:
@@ -154,7 +154,7 @@ func (c *Client) Location() Location {
 // After an error it also returns what it has found so far. The errors are [ErrUnavailable], [ErrDenied], [ErrClosed],
 // and the context's error.
 func (c *Client) ReportedPrefixes(ctx context.Context) ([]string, error) {
-	return inspect.ReportedPrefixes(ctx, c.services)
+	return c.reader().ReportedPrefixes(ctx)
 }
 
 // Results of [Client.Waits].
@@ -181,7 +181,7 @@ type (
 //
 // Errors: [ErrInvalid] if that key holds other data, [ErrUnavailable], [ErrDenied], [ErrClosed], or the context's
 // error.
-func (c *Client) Waits(ctx context.Context) (Waits, error) { return inspect.ReadWaits(ctx, c.services) }
+func (c *Client) Waits(ctx context.Context) (Waits, error) { return c.reader().ReadWaits(ctx) }
 
 // WithoutReports keeps the client from publishing its slow waits and long holds (see [Client.Waits]). It then doesn't
 // log slow waits or detect deadlocks either, and the option can't be combined with [WithDeadlockBreaking]. The client
@@ -222,6 +222,8 @@ func (s *settings) newReporter() *report.Reporter {
 		Repeats:    &svc.Repeats,
 		Sources:    svc.ReportSources,
 		Break:      s.breakDeadlocks,
-		OnDeadlock: func(c report.Cycle, now int64) error { return inspect.Announce(svc, c, now) },
+		OnDeadlock: func(c report.Cycle, now int64) error { return inspect.Reader{Services: svc}.Announce(c, now) },
 	})
 }
+
+func (c *Client) reader() inspect.Reader { return inspect.Reader{Services: c.services} }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/job"
-	"github.com/holdfast-go/holdfast/rlock"
 )
 
 // Job is a function and its schedule, for [Client.RunJob].
@@ -68,5 +67,5 @@ type Job struct {
 //   - [ErrClosed], or the context's error.
 func (c *Client) RunJob(ctx context.Context, name string, j Job) error {
 	site := hold.CallSiteOutside("github.com/holdfast-go/holdfast/schedule.Run", 1)
-	return job.Run(ctx, rlock.PlainLock(c.services, name), job.Job(j), site)
+	return job.Run(ctx, c.locks().PlainLock(name), job.Job(j), site)
 }

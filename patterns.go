@@ -102,7 +102,7 @@ func Ensure[T any](ctx context.Context, c *Client, name string,
 	if options.MinHold > 0 {
 		return none, errs.Invalid("ensure %s: a minimum hold time would keep others from taking over; omit the AtLeast option", errs.Quote(name))
 	}
-	l := rlock.PlainLock(c.services, name)
+	l := c.locks().PlainLock(name)
 	if err := l.Object().Validate(ctx, "ensure"); err != nil {
 		return none, err
 	}
@@ -165,7 +165,7 @@ func (c *Client) Idempotent(ctx context.Context, name string, keep time.Duration
 		return Result{}, err
 	}
 	c.services.Setup.CheckUnit(core.KeepTime, keep)
-	l := rlock.PlainLock(c.services, name)
+	l := c.locks().PlainLock(name)
 	out, err := result.Do(ctx, l, &c.results, lease.Round(keep), fn, hold.CallSiteAt(1), opts)
 	return Result(out), err
 }

@@ -21,7 +21,7 @@ import (
 // This is the usual lock. Use [Client.FencedLock] if a write by a holder that has lost the lock would do harm, and
 // [Client.RWLock] if readers may run together. See [rlock.Locker] for the methods of the lock.
 func (c *Client) Lock(name string, opts ...rlock.LockOption) *rlock.Lock {
-	return rlock.NewLock(c.services, name, opts...)
+	return c.locks().Lock(name, opts...)
 }
 
 // FencedLock returns the fenced lock with the given name. Each of its holds has a fencing token. It is compatible
@@ -38,7 +38,7 @@ func (c *Client) Lock(name string, opts ...rlock.LockOption) *rlock.Lock {
 // checks tokens in SQL and Redis. The last token of each name stays in a Redis key forever. If you use a name per order
 // or customer, [WithTokenTTL] can make those keys expire. Don't use that option if Redisson uses the same names.
 func (c *Client) FencedLock(name string, opts ...rlock.LockOption) *rlock.FencedLock {
-	return rlock.NewFencedLock(c.services, name, opts...)
+	return c.locks().FencedLock(name, opts...)
 }
 
 // SpinLock returns the spin lock with the given name. It is compatible with Redisson's getSpinLock.
@@ -50,7 +50,7 @@ func (c *Client) FencedLock(name string, opts ...rlock.LockOption) *rlock.Fenced
 // [Client.Lock], because the waiters of a spin lock can starve. Client.Lock serves its waiters in turn even if the
 // server has no SUBSCRIBE, or the ACL denies the pub/sub channels.
 func (c *Client) SpinLock(name string, b rlock.Backoff, opts ...rlock.LockOption) *rlock.SpinLock {
-	return rlock.NewSpinLock(c.services, name, b, opts...)
+	return c.locks().SpinLock(name, b, opts...)
 }
 
 // MultiLock returns a lock that acquires either all of the given locks or none. They can be of different kinds
@@ -59,7 +59,7 @@ func (c *Client) SpinLock(name string, b rlock.Backoff, opts ...rlock.LockOption
 // Use it instead of nested locks, which deadlock if two callers take them in opposite orders. For one name on a
 // majority of several servers, use [rlock.Quorum].
 func (c *Client) MultiLock(locks ...rlock.Locker) *rlock.MultiLock {
-	return rlock.NewMultiLock(c.Resume, locks...)
+	return c.locks().MultiLock(c.Resume, locks...)
 }
 
 // Latch returns the countdown latch with the given name. It is compatible with Redisson's RCountDownLatch.
@@ -109,7 +109,7 @@ func (c *Client) Quota(name string, limits ...rquota.Limit) *rquota.Quota {
 // Use it only if the order of individual callers matters. [Client.Lock] already serves processes in turn, and is
 // faster.
 func (c *Client) FairLock(name string, opts ...rlock.LockOption) *rlock.FairLock {
-	return rlock.NewFairLock(c.services, name, opts...)
+	return c.locks().FairLock(name, opts...)
 }
 
 // ExpirableSemaphore returns the semaphore with the given name whose permits have leases. It is compatible with
@@ -134,3 +134,5 @@ func (c *Client) Election(name string) *relection.Election { return relection.Ne
 //
 // Use it for continuous work with many parts. If one process should do all the work, use [Client.Election].
 func (c *Client) Group(name string) *rgroup.Group { return rgroup.New(c.services, name) }
+
+func (c *Client) locks() rlock.Factory { return rlock.Factory{Services: c.services} }

@@ -18,11 +18,14 @@ var inspectSrc string
 
 var inspectScript = script.New("inspect.lua", inspectSrc)
 
-// One returns a snapshot of one primitive.
+// Reader reads the state of primitives through one client.
 //
-// Deprecated: For this module only. Use holdfast.Client.Inspect.
-func One(ctx context.Context, s *core.Services, name string) (Info, error) {
-	reports := &reportCache{svc: s}
+// Deprecated: For this module only. Use the methods of holdfast.Client.
+type Reader struct{ Services *core.Services }
+
+// One returns a snapshot of one primitive.
+func (r Reader) One(ctx context.Context, name string) (Info, error) {
+	reports := &reportCache{svc: r.Services}
 	info, err := reports.timeOne(ctx, strings.Clone(name))
 	if err == nil {
 		reports.complete(ctx, &info)

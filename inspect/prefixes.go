@@ -11,17 +11,15 @@ import (
 )
 
 // ReportedPrefixes returns the prefixes under which clients have stored reports.
-//
-// Deprecated: For this module only. Use holdfast.Client.ReportedPrefixes.
-func ReportedPrefixes(ctx context.Context, s *core.Services) ([]string, error) {
+func (r Reader) ReportedPrefixes(ctx context.Context) ([]string, error) {
 	if ctx == nil {
 		return nil, core.ErrNilContext("read", ReportsName)
 	}
 	var prefixes []string
-	nodes, err := core.Query(ctx, s, s.Runner.Primaries)
+	nodes, err := core.Query(ctx, r.Services, r.Services.Runner.Primaries)
 	if err == nil {
-		err = eachPrimary(ctx, s, nodes, func(node script.Node) (err error) {
-			prefixes, err = appendPrefixes(ctx, s, node, prefixes)
+		err = eachPrimary(ctx, r.Services, nodes, func(node script.Node) (err error) {
+			prefixes, err = appendPrefixes(ctx, r.Services, node, prefixes)
 			return err
 		})
 	}

@@ -19,19 +19,17 @@ import (
 const maxBlockers = 16
 
 // ReadWaits returns what all clients have reported.
-//
-// Deprecated: For this module only. Use holdfast.Client.Waits.
-func ReadWaits(ctx context.Context, s *core.Services) (Waits, error) {
+func (r Reader) ReadWaits(ctx context.Context) (Waits, error) {
 	if ctx == nil {
 		return Waits{}, core.ErrNilContext("read", ReportsName)
 	}
-	key, err := s.ReportsKey()
+	key, err := r.Services.ReportsKey()
 	if err != nil {
 		return Waits{}, err
 	}
-	reply := s.Send(ctx, report.ReadCall(key))
+	reply := r.Services.Send(ctx, report.ReadCall(key))
 	if script.IsWrongType(reply.Err) {
-		return Waits{}, s.InvalidKey(ctx, ReportsName, key, "")
+		return Waits{}, r.Services.InvalidKey(ctx, ReportsName, key, "")
 	}
 	if reply.Err != nil {
 		return Waits{}, fmt.Errorf("holdfast: read the reports of slow waits: %w", reply.Err)
@@ -108,18 +106,16 @@ func newSteps(c report.Cycle, now int64) []SlowWait {
 }
 
 // Announce logs and emits a deadlock that the client is part of, and returns the error for its victim.
-//
-// Deprecated: For this module only. Use holdfast.WithObserver to receive [DeadlockFound].
-func Announce(s *core.Services, c report.Cycle, now int64) error {
+func (r Reader) Announce(c report.Cycle, now int64) error {
 	d := Deadlock{Steps: newSteps(c, now)}
-	own := slices.IndexFunc(d.Steps, func(w SlowWait) bool { return w.Client == s.ClientID })
+	own := slices.IndexFunc(d.Steps, func(w SlowWait) bool { return w.Client == r.Services.ClientID })
 	w, victim := d.Steps[own], "none"
 	if c[0].Waiter.Breakable {
 		victim = d.Steps[0].Label()
 	}
 	const hint = "if one of these calls runs in a goroutine that its holder doesn't wait for, give it its own owner with WithOwner(context.WithoutCancel(ctx))"
-	s.Log.ErrorContext(repeat.AtLine(w.Where), "holdfast: deadlock", "name", w.Name, "cycle", d.String(), "victim", victim, "hint", hint)
-	s.EmitLater(DeadlockFound{
+	r.Services.Log.ErrorContext(repeat.AtLine(w.Where), "holdfast: deadlock", "name", w.Name, "cycle", d.String(), "victim", victim, "hint", hint)
+	r.Services.EmitLater(DeadlockFound{
 		Subject:  hold.Subject{Name: w.Name, Kind: w.Kind, Permits: 1, Context: context.Background()},
 		Deadlock: d,
 		Victim:   own == 0 && c[0].Waiter.Breakable,
@@ -177,7 +173,7 @@ func (c *reportCache) read(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, c.svc.Waits.LaterAttemptTime()+reportsTimeout+c.readTime)
 	defer cancel()
 	var all Waits
-	all, c.err = ReadWaits(ctx, c.svc)
+	all, c.err = Reader{c.svc}.ReadWaits(ctx)
 	c.validUntil, c.byKey = time.Now().Add(report.Interval), make(map[string]*reported)
 	if c.err != nil {
 		c.validUntil = time.Now().Add(reportsBackoff)

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/sched"
@@ -19,12 +18,12 @@ import (
 const watchEvery = time.Second
 
 // Watch yields snapshots of a primitive as it changes.
-//
-// Deprecated: For this module only. Use holdfast.Client.Watch.
-func Watch(ctx context.Context, s *core.Services, name string) iter.Seq2[Info, error] {
-	o := object.New(s, name)
+func (r Reader) Watch(ctx context.Context, name string) iter.Seq2[Info, error] {
+	o := object.New(r.Services, name)
 	return func(yield func(Info, error) bool) {
-		newView := func() object.View[Info] { return &view{obj: o, began: time.Now(), reports: &reportCache{svc: s}} }
+		newView := func() object.View[Info] {
+			return &view{obj: o, began: time.Now(), reports: &reportCache{svc: r.Services}}
+		}
 		for info, err := range object.Watch(ctx, o, newView) {
 			if err != nil && o.Validate(ctx, "watch") == nil && ctx.Err() == nil && script.MayPass(err, true) {
 				info = Info{Name: o.Name(), Key: o.RedisKey(), Kind: Unknown}

@@ -38,7 +38,7 @@ type Election struct {
 //
 // Deprecated: For this module only. Use holdfast.Client.Election.
 func New(s *core.Services, name string) *Election {
-	return &Election{lock: lock.New(s, rlock.FencedKind(s, changesLabel).ReleasedByHolder(), name, true), svc: s}
+	return &Election{lock: lock.New(s, rlock.Factory{Services: s}.FencedKind(changesLabel).ReleasedByHolder(), name, true), svc: s}
 }
 
 // Name returns the name of the election.

@@ -69,7 +69,7 @@ func TestCompositeCallsDontExamineOtherHolds(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				member := &sharedLock{}
-				l := NewMultiLock(nil, member)
+				l := Factory{}.MultiLock(nil, member)
 				var unlocks []func()
 				for range holds {
 					ctx := t.Context()
@@ -96,7 +96,7 @@ func TestCompositeCallsDontExamineOtherHolds(t *testing.T) {
 
 // Two callers nest their holds beyond the indexed depth. Each Unlock releases its caller's innermost hold.
 func TestCompositeUnlocksDeepHoldsInReverseOrder(t *testing.T) {
-	l := NewMultiLock(nil, &sharedLock{})
+	l := Factory{}.MultiLock(nil, &sharedLock{})
 	roots := []context.Context{owner.With(t.Context(), owner.New()), owner.With(t.Context(), owner.New())}
 	stacks := make([][]*Hold, len(roots))
 	for level := range 3 * maxIndexedDepth {

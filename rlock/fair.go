@@ -3,7 +3,6 @@ package rlock
 import (
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/lock"
@@ -27,11 +26,9 @@ import (
 // have long queues.
 type FairLock struct{ single }
 
-// NewFairLock creates a FairLock.
-//
-// Deprecated: For this module only. Use holdfast.Client.FairLock.
-func NewFairLock(s *core.Services, name string, opts ...LockOption) *FairLock {
-	return &FairLock{newSingle(s, fairKind(s.FairTimeout), name, opts)}
+// FairLock creates a FairLock.
+func (f Factory) FairLock(name string, opts ...LockOption) *FairLock {
+	return &FairLock{newSingle(f.Services, fairKind(f.Services.FairTimeout), name, opts)}
 }
 
 var (

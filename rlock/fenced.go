@@ -3,7 +3,6 @@ package rlock
 import (
 	"context"
 
-	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/lock"
@@ -23,11 +22,9 @@ import (
 // 2^52 - 1 has been issued, Lock and TryLock return ErrInvalid.
 type FencedLock struct{ single }
 
-// NewFencedLock creates a FencedLock.
-//
-// Deprecated: For this module only. Use holdfast.Client.FencedLock.
-func NewFencedLock(s *core.Services, name string, opts ...LockOption) *FencedLock {
-	return &FencedLock{newSingle(s, FencedKind(s, ""), name, opts)}
+// FencedLock creates a FencedLock.
+func (f Factory) FencedLock(name string, opts ...LockOption) *FencedLock {
+	return &FencedLock{newSingle(f.Services, f.FencedKind(""), name, opts)}
 }
 
 // fencedKind describes a FencedLock.
@@ -56,13 +53,11 @@ func acquireFenced(source any) func(lock.Args) script.Call {
 
 // FencedKind returns the kind of fenced lock that a client's options select. The parameter changes is the label of an
 // election's private key, which expires with the token. For a FencedLock, changes is empty.
-//
-// Deprecated: For this module only. Use holdfast.Client.FencedLock.
-func FencedKind(s *core.Services, changes string) *lock.Kind {
+func (f Factory) FencedKind(changes string) *lock.Kind {
 	switch {
-	case s.TokenTTL > 0:
-		return tokenExpiry{s.TokenTTL, changes}.kind()
-	case s.ClockTokens:
+	case f.Services.TokenTTL > 0:
+		return tokenExpiry{f.Services.TokenTTL, changes}.kind()
+	case f.Services.ClockTokens:
 		return clockFencedKind
 	}
 	return fencedKind

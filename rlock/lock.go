@@ -18,18 +18,14 @@ import (
 // A Lock is safe for concurrent use. All Lock values with the same name refer to the same lock.
 type Lock struct{ single }
 
-// NewLock creates a Lock.
-//
-// Deprecated: For this module only. Use holdfast.Client.Lock.
-func NewLock(s *core.Services, name string, opts ...LockOption) *Lock {
-	return &Lock{newSingle(s, plainKindFor(s), name, opts)}
+// Lock creates a Lock.
+func (f Factory) Lock(name string, opts ...LockOption) *Lock {
+	return &Lock{newSingle(f.Services, plainKindFor(f.Services), name, opts)}
 }
 
 // PlainLock returns a lock for the patterns of package holdfast. Shutdown waits for its holder.
-//
-// Deprecated: For this module only. Use holdfast.Client.Lock.
-func PlainLock(s *core.Services, name string) *lock.Lock {
-	return lock.New(s, plainKindFor(s).ReleasedByHolder(), name, false)
+func (f Factory) PlainLock(name string) *lock.Lock {
+	return lock.New(f.Services, plainKindFor(f.Services).ReleasedByHolder(), name, false)
 }
 
 // plainKind describes a Lock. The other kinds of this package are modified copies of it.
@@ -87,10 +83,8 @@ var (
 func channel(key string) string { return keys.Prefixed("redisson_lock__channel", key) }
 
 // OfKind creates one side of a read-write lock.
-//
-// Deprecated: For this module only. Use holdfast.Client.RWLock.
-func OfKind(s *core.Services, kind *lock.Kind, name string) *Lock {
-	return &Lock{newSingle(s, kind, name, nil)}
+func (f Factory) OfKind(kind *lock.Kind, name string) *Lock {
+	return &Lock{newSingle(f.Services, kind, name, nil)}
 }
 
 // single implements Locker for a lock with one name. The public lock types embed it. It is unexported

@@ -50,10 +50,8 @@ type MultiLock struct {
 
 var _ Locker = (*MultiLock)(nil)
 
-// NewMultiLock creates a MultiLock. resume is the client's Resume method.
-//
-// Deprecated: For this module only. Use holdfast.Client.MultiLock.
-func NewMultiLock(resume func(ctx context.Context, handle string, opts ...Option) (*Hold, error), locks ...Locker) *MultiLock {
+// MultiLock creates a MultiLock. resume is the client's Resume method.
+func (Factory) MultiLock(resume func(ctx context.Context, handle string, opts ...Option) (*Hold, error), locks ...Locker) *MultiLock {
 	l := &MultiLock{composite{resume: resume}}
 	l.setMembers(locks)
 	if len(locks) == 0 {

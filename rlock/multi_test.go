@@ -75,7 +75,7 @@ func TestMultiLocksDontLivelockOnADistantServer(t *testing.T) {
 		waits := make(chan time.Duration, 2*calls)
 		var all errgroup.Group
 		for range 2 {
-			l := NewMultiLock(resume, members...)
+			l := Factory{}.MultiLock(resume, members...)
 			all.Go(func() error {
 				for range calls {
 					start := time.Now()

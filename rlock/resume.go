@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lock"
@@ -22,30 +21,24 @@ var kinds = map[string]*lock.Kind{
 }
 
 // Kind maps the kind ID in a handle to a kind of lock, or to nil if this package doesn't define it.
-//
-// Deprecated: For this module only. Use holdfast.Client.Resume.
-func Kind(id string) *lock.Kind { return kinds[id] }
+func (Factory) Kind(id string) *lock.Kind { return kinds[id] }
 
 // Resume resumes a detached hold of a single lock.
-//
-// Deprecated: For this module only. Use holdfast.Client.Resume.
-func Resume(ctx context.Context, s *core.Services, kind *lock.Kind, h hold.Handle, opts ...Option) (*Hold, error) {
+func (f Factory) Resume(ctx context.Context, kind *lock.Kind, h hold.Handle, opts ...Option) (*Hold, error) {
 	switch kind {
 	case fencedKind:
-		kind = FencedKind(s, "")
+		kind = f.FencedKind("")
 	case plainKind:
-		kind = plainKindFor(s)
+		kind = plainKindFor(f.Services)
 	}
-	return asHold(lock.New(s, kind, string(h.Name), false).Resume(ctx, h, opts...))
+	return asHold(lock.New(f.Services, kind, string(h.Name), false).Resume(ctx, h, opts...))
 }
 
 // resumeFunc is the type of Client.Resume.
 type resumeFunc = func(ctx context.Context, handle string, opts ...Option) (*Hold, error)
 
 // ResumeMulti resumes the detached hold of a MultiLock by calling resume for each member.
-//
-// Deprecated: For this module only. Use holdfast.Client.Resume.
-func ResumeMulti(ctx context.Context, svc *core.Services, handle string, resume resumeFunc, opts ...Option) (*Hold, error) {
+func (f Factory) ResumeMulti(ctx context.Context, handle string, resume resumeFunc, opts ...Option) (*Hold, error) {
 	parsed, err := hold.ParseHandle(handle)
 	if err != nil {
 		return nil, err
@@ -55,10 +48,10 @@ func ResumeMulti(ctx context.Context, svc *core.Services, handle string, resume 
 	if err != nil {
 		return nil, err
 	}
-	svc.Setup.CheckOptions(&o)
+	f.Services.Setup.CheckOptions(&o)
 	opts = o.ForMember()
 	handle = strings.Clone(handle) // the undo outlives the call
-	unlockHandle, err := svc.LockHandle(ctx, "resume", name, handle)
+	unlockHandle, err := f.Services.LockHandle(ctx, "resume", name, handle)
 	if err != nil {
 		return nil, err
 	}
@@ -84,11 +77,11 @@ func ResumeMulti(ctx context.Context, svc *core.Services, handle string, resume 
 					err = errors.Join(releaseAll(context.Background(), g.members)...)
 				}
 				if err != nil {
-					svc.Log.Warn("holdfast: resume failed and could not be undone; the handle is no longer valid",
+					f.Services.Log.Warn("holdfast: resume failed and could not be undone; the handle is no longer valid",
 						"name", name, "cause", err)
 				}
 			}
-			if !svc.Tasks.Go(undo) {
+			if !f.Services.Tasks.Go(undo) {
 				undo()
 			}
 			return nil, errors.Join(err, lost)

@@ -4,7 +4,6 @@ import (
 	"math"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/task"
@@ -24,14 +23,12 @@ import (
 // would have expired, or at its next poll (see holdfast.WithPollFallback).
 type SpinLock struct{ single }
 
-// NewSpinLock creates a SpinLock.
-//
-// Deprecated: For this module only. Use holdfast.Client.SpinLock.
-func NewSpinLock(s *core.Services, name string, b Backoff, opts ...LockOption) *SpinLock {
+// SpinLock creates a SpinLock.
+func (f Factory) SpinLock(name string, b Backoff, opts ...LockOption) *SpinLock {
 	if errs.IsNil(b) {
 		b = ExponentialBackoff{}
 	}
-	l := &SpinLock{newSingle(s, spinKind(b), name, opts)}
+	l := &SpinLock{newSingle(f.Services, spinKind(b), name, opts)}
 	if builtin, ok := b.(interface{ check() error }); ok {
 		l.lock.Object().SetInvalid(builtin.check())
 	}

@@ -37,7 +37,8 @@ type RWLock struct{ read, write Locker }
 //
 // Deprecated: For this module only. Use holdfast.Client.RWLock.
 func New(s *core.Services, name string) *RWLock {
-	return &RWLock{rlock.OfKind(s, readKind, name), rlock.OfKind(s, writeKind, name)}
+	locks := rlock.Factory{Services: s}
+	return &RWLock{locks.OfKind(readKind, name), locks.OfKind(writeKind, name)}
 }
 
 // Name returns the name of the lock.

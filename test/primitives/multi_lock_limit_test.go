@@ -54,7 +54,7 @@ func TestMultiLockHandleIsResumedWhateverItsSize(t *testing.T) {
 		resumed++
 		return member, nil
 	}
-	h, err := rlock.ResumeMulti(t.Context(), &core.Services{CommandTimeout: redistest.Hang}, stored.String(), resume)
+	h, err := rlock.Factory{Services: &core.Services{CommandTimeout: redistest.Hang}}.ResumeMulti(t.Context(), stored.String(), resume)
 	require.NoError(t, err)
 	require.Equal(t, maxMembers+1, resumed)
 	require.NoError(t, h.Context().Err())

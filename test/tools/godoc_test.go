@@ -74,16 +74,19 @@ func TestAliasOfInternalStructListsItsFields(t *testing.T) {
 // pkgsite folds deprecated functions away, and editors rank them last.
 func TestFunctionWithInternalTypeIsDeprecated(t *testing.T) {
 	t.Parallel()
+	const forThisModule = "\n\nDeprecated: For this module only."
 	checked := 0
 	for _, p := range publicPackages(t) {
 		funcs := slices.Clone(p.Funcs)
 		for _, typ := range p.Types {
-			funcs = slices.Concat(funcs, typ.Funcs, typ.Methods)
+			if !strings.Contains(typ.Doc, forThisModule) {
+				funcs = slices.Concat(funcs, typ.Funcs, typ.Methods)
+			}
 		}
 		for _, f := range funcs {
 			for node := range ast.Preorder(f.Decl.Type) {
 				if name, ok := node.(*ast.SelectorExpr); ok && internalImport(p, name) != "" {
-					assert.Contains(t, f.Doc, "\n\nDeprecated: For this module only.", "%s.%s", p.Name, f.Name)
+					assert.Contains(t, f.Doc, forThisModule, "%s.%s", p.Name, f.Name)
 					checked++
 					break
 				}

@@ -78,6 +78,9 @@ func (w *llmsWriter) list(p *doc.Package) error {
 	}
 	w.funcs(p, p.Funcs)
 	for _, t := range p.Types {
+		if isDeprecated(t.Doc) {
+			continue
+		}
 		if err := w.typ(p, t); err != nil {
 			return err
 		}
@@ -111,7 +114,7 @@ func (w *llmsWriter) funcs(p *doc.Package, funcs []*doc.Func) {
 	for _, f := range funcs {
 		signature := f.Name + w.print(f.Decl.Type)
 		switch {
-		case strings.Contains(f.Doc, "\n\nDeprecated: "):
+		case isDeprecated(f.Doc):
 		case f.Recv != "" && w.listed[signature]:
 			again = append(again, f.Name)
 		default:
@@ -209,3 +212,5 @@ func (w *llmsWriter) print(n ast.Node) string {
 	}
 	return joints.Replace(spaces.ReplaceAllString(comments.ReplaceAllString(b.String(), ""), "; "))
 }
+
+func isDeprecated(comment string) bool { return strings.Contains(comment, "\n\nDeprecated: ") }
