@@ -15,7 +15,7 @@ test: ## run the product's tests (installs redis-server if possible)
 verify: ## run every check but envoy; PART="lint faults" selects parts, and LONG=1 their long forms; see scripts/verify.sh
 	@scripts/verify.sh $(PART)
 
-compat: ## check compatibility with earlier releases: API, flags, JSON, stored data, mixed versions
+compat: ## check the API, flags, JSON and mixed versions against the last release, and open the data of every stored format
 	@scripts/verify.sh compat
 
 bench: ## measure speed; PART is client (default), peers (other libraries), load, replay (beside Redisson), fleet, cost, decay, compile, redisson or trials; see scripts/bench.sh

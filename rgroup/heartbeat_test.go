@@ -64,7 +64,7 @@ func TestHeartbeatReturnsOnlyTheCallersShare(t *testing.T) {
 	}
 	require.Empty(t, shareOf("c", inLines))
 
-	compact, err := json.Marshal(whole) // as earlier releases store it
+	compact, err := json.Marshal(whole) // as format 3 stores it
 	require.NoError(t, err)
 	require.Equal(t, whole, shareOf("b", compact))
 }

@@ -45,7 +45,7 @@ use_commit() {
   sides+=("$side")
 }
 
-use_commit before "${1:-${releases[${#releases[@]} - 1]}}"
+use_commit before "${1:-$last_release}"
 if [ $# = 2 ]; then
   use_commit after "$2"
 fi

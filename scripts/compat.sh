@@ -1,28 +1,21 @@
 #!/usr/bin/env bash
-# Checks that the working tree, with its uncommitted changes, is compatible with the releases in scripts/releases.sh.
-# Continues after a failure, so that one run reports all of them. Needs git, Go and a Redis server.
-#
-#   the last release   its Go API, command flags and JSON fields still exist,
-#                      and it reads what this tree stores
-#   every release      this tree reads what it stores, and both use the same names at once
+# Checks the working tree, with its uncommitted changes, against the last release and the fixtures of all stored formats.
+# "Compatibility" in CONTRIBUTING.md lists the checks. Continues after a failure, so that one run reports all of them.
+# Needs git, Go and a Redis server.
 #
 # The program that writes and reads is in test/compat/testdata. Its folder fleet has the tests of turns, in fake time.
 #
-#   scripts/compat.sh [--last]   --last leaves out the earlier releases
+#   scripts/compat.sh                        run the checks
+#   scripts/compat.sh record FORMAT COMMIT   record the fixture of a format, such as 7, with the code of a commit
 #
 #   HOLDFAST_REDIS_SERVER   server to use instead of redis-server or valkey-server from PATH
 #   VERBOSE=1               print the shares of turns
 set -euo pipefail
 
-source "$(dirname "${BASH_SOURCE[0]}")/releases.sh"
-case $* in
-  '') ;;
-  --last) releases=("${releases[${#releases[@]} - 1]}") ;;
-  *)
-    echo "usage: scripts/compat.sh [--last]" >&2
-    exit 2
-    ;;
-esac
+if [ $# != 0 ] && ! [[ $# = 3 && $1 = record && $2 =~ ^[1-9][0-9]*$ ]]; then
+  echo "usage: scripts/compat.sh [record FORMAT COMMIT]" >&2
+  exit 2
+fi
 apidiff=golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 
 server=$(command -v "${HOLDFAST_REDIS_SERVER:-redis-server}" || command -v "${HOLDFAST_REDIS_SERVER:-valkey-server}") || {
@@ -32,7 +25,8 @@ server=$(command -v "${HOLDFAST_REDIS_SERVER:-redis-server}" || command -v "${HO
 [[ $server = /* ]] || server=$PWD/$server
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 root=$PWD
-last=${releases[${#releases[@]} - 1]:0:7}
+source scripts/releases.sh
+sources=$root/test/compat/testdata
 failed=() finished=
 unset GOWORK # each tree has its own
 GOFLAGS="$(go env GOFLAGS) -buildvcs=false"
@@ -74,7 +68,7 @@ check() {
   [ "$rc" = 0 ] || failed+=("[$*]")
 }
 
-# share_dependencies raises a release's dependencies to the versions of this tree. Both then
+# share_dependencies raises a commit's dependencies to the versions of this tree. Both then
 # use the same entries of the build cache, which saves compiling go-redis and SQLite again.
 share_dependencies() {
   go list -C "$root" -deps -f '{{with .Module}}{{if not .Main}}-require={{.Path}}@{{.Version}}{{end}}{{end}}' ./fence modernc.org/sqlite |
@@ -82,22 +76,21 @@ share_dependencies() {
   find "$root" -maxdepth 4 -name .cache -prune -o \( -name go.sum -o -name go.work.sum \) -exec cat {} + >>"$1/go.work.sum"
 }
 
-# tree prints the directory of a version: "new", or the short hash of a release.
-tree() { if [ "$1" = new ]; then echo "$root"; else echo "$tmp/$1"; fi; }
+# tree prints the directory of a version: "new" for the working tree, or "old" for the commit.
+tree() { if [ "$1" = new ]; then echo "$root"; else echo "$tmp/old"; fi; }
 
-# build builds the program against a version, without the files for later releases, and the command.
-build() {
-  local release later=
-  mkdir "$1.src"
-  cp "$root"/test/compat/testdata/*.go "$1.src"
-  for release in "${releases[@]}"; do
-    [ -z "$later" ] || rm -f "$1.src/since_${release:0:7}.go"
-    [ "${release:0:7}" != "$1" ] || later=1
+# build_old builds the program against commit $1, from the files of the formats up to $2 and the given other files.
+build_old() {
+  local commit=$1 format=$2 n
+  shift 2
+  unpack "$commit" old
+  share_dependencies old
+  mkdir old.src
+  cp "$@" old.src
+  for ((n = 1; n <= format; n++)); do
+    cp "$sources/format$n.go" old.src
   done
-  go build -C "$(tree "$1")" -o "$tmp/$1.program" "$tmp/$1.src"/*.go
-  if [ "$1" = "$last" ] || [ "$1" = new ]; then
-    go build -C "$(tree "$1")/cmd/holdfast" -o "$tmp/$1.command" .
-  fi
+  go build -C old -o "$tmp/old.program" "$tmp/old.src"/*.go
 }
 
 # start_server starts an empty server, which ends with the current check, and sets addr and db.
@@ -106,7 +99,7 @@ start_server() {
   dir=$(mktemp -d "$tmp/server.XXXXXX")
   db=$dir/sqlite.db
   for _ in 1 2 3; do # another process may take the port first
-    port=$(./new.program port)
+    port=$(./old.program port)
     addr=127.0.0.1:$port
     : >"$dir/log"
     "$server" --bind 127.0.0.1 --port "$port" --save '' --dir "$dir" >>"$dir/log" 2>&1 &
@@ -121,29 +114,79 @@ start_server() {
   return 1
 }
 
-# kept fails if a function prints a line for the last release that it doesn't print for this tree.
+# changelog_names prints the identifiers and flags that are in backticks in the section Unreleased of the changelog.
+changelog_names() {
+  awk -F '`' '
+    /^## / { unreleased = ($0 ~ /^## \[Unreleased\]/) }
+    unreleased { for (i = 2; i < NF; i += 2) print $i }' "$root/CHANGELOG.md" |
+    sed -E 's/\(\*([A-Za-z0-9_.]+)\)\./\1./g' | tr -cs 'A-Za-z0-9_.-' '\n'
+}
+
+# judge reads one break from each line: the names that accept it, separated by commas, and then its description.
+# It fails unless the changelog has one of the names of each break.
+judge() {
+  local names description rc=0
+  changelog_names >changelog.names
+  while read -r names description; do
+    if grep -qxF -e "${names//,/$'\n'}" changelog.names; then
+      echo "accepted: $description"
+    else
+      echo "REFUSED: $description; to accept it, name \`${names//,/\` or \`}\` under [Unreleased] in CHANGELOG.md"
+      rc=1
+    fi
+  done
+  return "$rc"
+}
+
+# kept judges the lines that a function prints for the last release, but not for this tree. A line begins with its name.
 kept() {
-  "$1" "$last" | sort -u >old.lines
+  "$1" old | sort -u >old.lines
   "$1" new | sort -u >new.lines
-  [ -s old.lines ] || { echo "$1 printed nothing for $last"; return 1; }
-  if comm -23 old.lines new.lines | sed 's/^/removed: /' | grep .; then return 1; fi
-  echo "$(wc -l <old.lines) kept"
+  [ -s old.lines ] || { echo "$1 printed nothing for the last release"; return 1; }
+  echo "$(wc -l <old.lines) compared"
+  comm -23 old.lines new.lines | awk '{ print $1, $0 ": removed or changed" }' | judge
+}
+
+# module_only prints the functions and methods in a directory whose doc comments reserve them for this module.
+module_only() {
+  awk '
+    /^\/\/ Deprecated: For this module only/ { reserved = 1 }
+    /^\/\// { next }
+    reserved && /^func / { print }
+    { reserved = 0 }' "$1"/*.go |
+    sed -E 's/^func (\(([a-z]+ )?\*?([A-Za-z0-9_]+)[^)]*\) )?([A-Za-z0-9_]+).*/\3.\4/; s/^\.//'
+}
+
+# api_breaks prints the incompatible changes of the package with import path $1, for judge. $2 is its directory in the
+# last release.
+api_breaks() {
+  local package=${1##*/} name change
+  if ! compgen -G "$root${2#"$(tree old)"}/*.go" >/dev/null; then
+    echo "$package package $package: removed"
+    return
+  fi
+  module_only "$2" >module_only.names
+  (cd old && "$root/.cache/tools/apidiff" -w "$tmp/old.api" "$1")
+  (cd "$root" && "$root/.cache/tools/apidiff" -incompatible "$tmp/old.api" "$1") |
+    sed -E 's/^- //; s/^\(\*([^)]+)\)/\1/' | while IFS= read -r change; do
+    name=${change%%[:, ]*}
+    # No user can name the type settings, which apidiff reaches through the parameter of holdfast.Option.
+    if [[ $change != settings.* && $change != *'method set of *settings:'* ]] && ! grep -qxF -e "$name" module_only.names; then
+      echo "$name,$package.$name $package.$change"
+    fi
+  done
 }
 
 api() {
-  local packages package changes rc=0
+  local package dir
   GOBIN=$root/.cache/tools go install -race=false "$apidiff"
-  packages=$(go list -C "$last" -e -f '{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}' work |
-    grep -vE '/(cmd|examples|integration|internal|test)(/|$)')
-  for package in $packages; do
-    (cd "$last" && "$root/.cache/tools/apidiff" -w "$tmp/old.api" "$package")
-    changes=$(cd "$root" && "$root/.cache/tools/apidiff" -incompatible "$tmp/old.api" "$package")
-    # Only the root package has a *core.Services, so no user can call a function that takes one.
-    # Nor can a user name the type settings, which apidiff reaches through the parameter of holdfast.Option.
-    if grep -vE '^$|changed from func\([^)]*/internal/core\.Services|^- settings\.|method set of \*settings:' <<<"$changes" | sed "s|^|$package |" | grep .; then rc=1; fi
-  done
-  echo "$(wc -l <<<"$packages") packages compared"
-  return "$rc"
+  go list -C old -e -f '{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}} {{.Dir}}{{end}}' work |
+    grep -vE '^[^ ]*/(cmd|examples|integration|internal|test)[/ ]' >packages
+  while read -r package dir; do
+    api_breaks "$package" "$dir"
+  done <packages >breaks
+  echo "$(wc -l <packages) packages compared"
+  judge <breaks
 }
 
 alias_members() { "./$1.program" fields; }
@@ -151,9 +194,9 @@ alias_members() { "./$1.program" fields; }
 flags() {
   local sub
   for sub in $("./$1.command" --help | sed -n '/^Commands:/,/^$/s/^  \([a-z][a-z-]*\).*/\1/p'); do
-    echo "$sub"
+    echo "$sub (command)"
     "./$1.command" "$sub" --help | sed -n '/^Flags:/,$p' | grep -oE '^ {2,6}(-[a-zA-Z], )?--[a-z-]+' |
-      grep -oE -- '-[a-zA-Z-]+' | sed "s/^/$sub /"
+      grep -oE -- '-[a-zA-Z-]+' | sed "s/$/ (flag of $sub)/"
   done
 }
 
@@ -161,15 +204,17 @@ flags() {
 # cover optional fields and the other commands.
 json_fields() {
   local dir
-  "./$1.command" --redis "redis://$addr" ls --all --json | grep -oE '"[a-zA-Z0-9_]+":|"kind":"[^"]*"'
+  "./$1.command" --redis "redis://$addr" ls --all --json | grep -oE '"[a-zA-Z0-9_]+":|"kind":"[^"]*"' |
+    sed -E 's/^"kind":"(.*)"$/\1 (kind in ls --json)/; s/^"(.*)":$/\1 (field in ls --json)/'
   for dir in inspect cmd/holdfast; do
-    grep -rhoE --include='*.go' --exclude='*_test.go' 'json:"[a-zA-Z0-9_]+' "$(tree "$1")/$dir" | sed "s|^|$dir |"
+    grep -rhoE --include='*.go' --exclude='*_test.go' 'json:"[a-zA-Z0-9_]+' "$(tree "$1")/$dir" |
+      sed -E "s|^json:\"(.*)|\1 (JSON field in $dir)|"
   done
 }
 
 json() {
   start_server
-  "./$last.program" write "$addr" "$db"
+  ./old.program write "$addr" "$db"
   kept json_fields
 }
 
@@ -180,46 +225,68 @@ stored() {
   "./$2.program" read "$addr" "$db"
 }
 
-# mixed runs a release and this tree on the same names, as in a rolling deploy.
+# mixed runs the last release and this tree on the same names, as in a rolling deploy.
 mixed() {
   start_server
-  "./$1.program" mixed "$addr" old new &
+  ./old.program mixed "$addr" old new &
   local old=$! rc=0
   ./new.program mixed "$addr" new old || rc=1
   wait "$old"
   return "$rc"
 }
 
-# fleet runs clients of a release and of this tree in one process, in fake time.
+# fleet runs clients of the last release and of this tree in one process, in fake time.
 fleet() {
-  local dir=$tmp/$1.fleet
-  cp -r "$1" "$dir"
-  cd "$dir"
+  cp -r old old.fleet
+  cd old.fleet
   rename_module . release
   write_workspace .
-  cp -r "$root/test/compat/testdata/fleet" .
-  go test -race=false -count=1 ./fleet -release "$1" ${VERBOSE:+-v}
+  cp -r "$sources/fleet" .
+  go test -race=false -count=1 ./fleet ${VERBOSE:+-v}
+}
+
+# fixtures has this tree read the fixture of each format, in fake time.
+fixtures() { go test -C "$sources" -count=1; }
+
+# record stores the states of the formats up to $1 with the code of commit $2, and saves them as the fixture of format $1.
+record() {
+  local fixture=$sources/fixtures/format$1.txt commit
+  [ ! -e "$fixture" ] || { echo "$fixture exists. A fixture is recorded once; to replace it, delete it first"; return 1; }
+  commit=$(git -C "$root" rev-parse --verify "$2^{commit}")
+  build_old "$commit" "$1" "$sources/main.go" "$sources/dump.go"
+  start_server
+  ./old.program write "$addr" "$db"
+  echo "# Recorded with scripts/compat.sh record $1 $commit. Don't edit." >fixture
+  ./old.program dump "$addr" "$db" >>fixture
+  mv fixture "$fixture"
 }
 
 cd "$tmp"
+if [ $# != 0 ]; then
+  check "$@"
+  finished=1
+  exit
+fi
+
 echo "--- build"
-for release in "${releases[@]}"; do
-  unpack "$release" "${release:0:7}"
-  share_dependencies "${release:0:7}"
+common=()
+for file in "$sources"/*.go; do
+  [[ ${file##*/} = format*.go || $file = *_test.go ]] || common+=("$file")
 done
 # Concurrent builds would each compile the dependencies that aren't cached yet, with a gigabyte of memory for go-redis alone.
-for release in new "${releases[@]}"; do
-  build "${release:0:7}"
+go build -C "$sources" -o "$tmp/new.program"
+build_old "$last_release" "$last_format" "${common[@]}"
+for version in new old; do
+  go build -C "$(tree "$version")/cmd/holdfast" -o "$tmp/$version.command" .
 done
 
 check api
 check kept alias_members
 check kept flags
 check json
-check stored new "$last"
-for release in "${releases[@]}"; do
-  check stored "${release:0:7}" new
-  check mixed "${release:0:7}"
-  check fleet "${release:0:7}"
-done
+check stored new old
+check stored old new
+check mixed
+check fleet
+check fixtures
 finished=1

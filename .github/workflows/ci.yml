@@ -21,7 +21,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          fetch-depth: 0 # scripts/compat.sh builds earlier releases
+          fetch-depth: 0 # scripts/compat.sh builds the last release
       - uses: actions/setup-go@v6
         with:
           go-version: stable

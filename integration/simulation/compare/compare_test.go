@@ -13,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
-	"github.com/holdfast-go/holdfast/integration/simulation/server"
 )
 
 const thisTree = "this tree"
@@ -28,7 +27,6 @@ var (
 //go:noinline
 func TestMain(m *testing.M) {
 	bubble.SilenceLogs()
-	server.AcceptLuaNumbers = true // early releases send them
 	m.Run()
 }
 

@@ -2,7 +2,7 @@
 // version serves a load worse. It prints the figures of both.
 //
 //	scripts/compare.sh                      the last release, and this tree
-//	scripts/compare.sh 63fd9dd5 fa961111    two commits
+//	scripts/compare.sh HEAD~3 HEAD          two commits
 //	RUN=fair,30 scripts/compare.sh          the loads whose names match
 //
 // Without that script, both versions are this tree. That shows whether the comparison raises false alarms.

@@ -117,16 +117,13 @@ func (it *interpreter) redisCall(raise bool) int {
 	return it.failed(raise, text)
 }
 
-// AcceptLuaNumbers turns the check of formatNumber off, for the scripts of earlier releases. Set it before a server starts.
-var AcceptLuaNumbers bool
-
 // formatNumber returns the text of a Lua number that follows the given words of a command. Redis 7.2.4 writes round
 // numbers such as 1e8 with an exponent, and then rejects them as integers. Here that happens to every expiry and
 // increment, so that any test finds a script that doesn't format them itself.
 func formatNumber(n float64, before []string) string {
 	isAmount := len(before) == 2 && slices.Contains([]string{"PEXPIRE", "PEXPIREAT", "INCRBY", "DECRBY"}, before[0])
 	isOption := len(before) > 3 && before[len(before)-1] == "PX"
-	if (isAmount || isOption) && !AcceptLuaNumbers {
+	if isAmount || isOption {
 		return strconv.FormatFloat(n, 'e', -1, 64)
 	}
 	return strconv.FormatFloat(n, 'g', 17, 64)

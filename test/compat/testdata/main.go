@@ -1,9 +1,12 @@
-// This program is built by scripts/compat.sh once for each release and once for the working tree.
-// It may use only what the oldest release offers; a file since_COMMIT.go is left out for releases
-// before COMMIT. It is in testdata because it imports module fence, which the root module must not.
+// This program writes and reads what holdfast stores. scripts/compat.sh builds it against the working tree and against
+// the last release. It is in testdata because it imports module fence, which the root module must not.
 //
-//	write ADDR FILE        stores every kind of state in Redis and in the SQLite FILE, and exits
-//	read  ADDR FILE        checks that state and continues to use it
+// A file formatN.go has the states that format N added. To record the fixture of format N, the script builds only this
+// file, dump.go and the files of the formats up to N. So those files may use only the API of that format's commit.
+//
+//	write ADDR FILE        stores every state in Redis and in the SQLite FILE, and exits
+//	read  ADDR FILE        checks those states and continues to use them
+//	dump  ADDR FILE        prints what is stored, as a fixture
 //	mixed ADDR ME OTHER    uses the same names as another process, at the same time
 //	fields                 lists members of public types that are declared in internal packages
 //	port                   prints a free port
@@ -16,9 +19,7 @@ import (
 	"maps"
 	"net"
 	"os"
-	"reflect"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -27,78 +28,83 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
+// A state is what one version stores under the name n, and what another then expects.
+type state struct{ write, read func(n string) }
+
+// writtenKey is the list of the states that were written.
+const writtenKey = "written"
+
 var (
 	ctx    context.Context
 	client *holdfast.Client
 	rdb    *redis.Client // for the check's own keys
+	dbFile string        // the SQLite database
+	// open returns a new client of the server.
+	open   func(opts ...holdfast.Option) *holdfast.Client
 	failed atomic.Bool
 )
 
-// apidiff doesn't look behind an alias of a type from another package.
-var aliases = []any{
-	&holdfast.NotAcquiredError{}, &holdfast.NotHeldError{}, &holdfast.NotReplicatedError{}, new(holdfast.Reason),
-	&holdfast.Acquired{}, &holdfast.Refused{}, &holdfast.Released{}, &holdfast.HoldLost{},
-	&holdfast.Renewed{}, &holdfast.RenewalFailed{},
+// options make clients whose leases don't expire during the check, and whose polling can't hide a missed notification.
+var options = []holdfast.Option{
+	holdfast.WithLease(time.Hour), holdfast.WithPollFallback(time.Hour), holdfast.WithCommandTimeout(time.Minute),
 }
 
+var modes = map[string]func(args []string){
+	"write": write,
+	"read":  read,
+	"port":  func([]string) { fmt.Println(must(net.Listen("tcp", "127.0.0.1:0")).Addr().(*net.TCPAddr).Port) },
+}
+
+// timeout ends a mode, or the reading of one state of a fixture.
+const timeout = 2 * time.Minute
+
 func main() {
-	mode := os.Args[1]
-	switch mode {
-	case "port":
-		fmt.Println(must(net.Listen("tcp", "127.0.0.1:0")).Addr().(*net.TCPAddr).Port)
-		return
-	case "fields":
-		for _, v := range aliases {
-			listMembers(reflect.TypeOf(v))
-		}
-		return
+	mode, found := modes[os.Args[1]]
+	if !found {
+		panic("unknown mode " + os.Args[1])
 	}
 	var cancel func()
-	ctx, cancel = context.WithTimeout(context.Background(), 2*time.Minute)
+	ctx, cancel = context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	rdb = redis.NewClient(&redis.Options{Addr: os.Args[2], PoolSize: 50, ReadTimeout: time.Minute})
-	client = connect()
-	switch mode {
-	case "mixed":
-		mixed(pair{me: os.Args[3], other: os.Args[4]})
-	case "write":
-		for _, name := range slices.Sorted(maps.Keys(states)) {
-			ok(rdb.RPush(ctx, "written", name).Err())
-			try("write "+name, func() { states[name].write(name) })
-		}
-	case "read":
-		written := must(rdb.LRange(ctx, "written", 0, -1).Result()) // an older release has fewer states
-		equal("any state written", len(written) > 0, true)
-		for _, name := range written {
-			try("read "+name, func() { states[name].read(name) })
-		}
-		fmt.Println(len(written), "states read")
-	default:
-		panic("unknown mode " + mode)
-	}
+	mode(os.Args[2:])
 	if failed.Load() {
 		os.Exit(1)
 	}
 	os.Exit(0) // without canceling ctx, which would make the writer leave its group
 }
 
-// connect returns a client whose leases don't expire during the check, and whose polling can't hide a missed notification.
-func connect(opts ...holdfast.Option) *holdfast.Client {
-	return must(holdfast.Open("redis://"+os.Args[2], append(opts,
-		holdfast.WithLease(time.Hour), holdfast.WithPollFallback(time.Hour), holdfast.WithCommandTimeout(time.Minute))...))
+// dial connects to a real server.
+func dial(addr string) {
+	rdb = redis.NewClient(&redis.Options{Addr: addr, PoolSize: 50, ReadTimeout: time.Minute})
+	open = func(opts ...holdfast.Option) *holdfast.Client { return must(holdfast.Open("redis://"+addr, opts...)) }
+	client = connect()
 }
 
-func listMembers(t reflect.Type) {
-	for m := range t.Methods() {
-		fmt.Println(t.Elem().Name() + "." + m.Name + "()")
+// connect returns a new client. Its opts override the common options.
+func connect(opts ...holdfast.Option) *holdfast.Client { return open(slices.Concat(options, opts)...) }
+
+func write(args []string) {
+	dial(args[0])
+	dbFile = args[1]
+	for _, name := range slices.Sorted(maps.Keys(states)) {
+		ok(rdb.RPush(ctx, writtenKey, name).Err())
+		try("write "+name, func() { states[name].write(name) })
 	}
-	if t = t.Elem(); t.Kind() == reflect.Struct {
-		for _, f := range reflect.VisibleFields(t) {
-			if f.IsExported() {
-				fmt.Println(t.Name()+"."+f.Name, f.Type.Name(), f.Type.Kind())
-			}
+}
+
+// read reads the states that both versions have. The last release lacks those of a later format.
+func read(args []string) {
+	dial(args[0])
+	dbFile = args[1]
+	count := 0
+	for _, name := range must(rdb.LRange(ctx, writtenKey, 0, -1).Result()) {
+		if s, found := states[name]; found {
+			try("read "+name, func() { s.read(name) })
+			count++
 		}
 	}
+	equal("any state read", count > 0, true)
+	fmt.Println(count, "states read")
 }
 
 // try runs f, and reports its panic as a failure. The helpers below panic.
@@ -110,15 +116,6 @@ func try(what string, f func()) {
 		}
 	}()
 	f()
-}
-
-// together tries f for all of m at once.
-func together[T any](what string, m map[string]T, f func(name string, v T)) {
-	var wg sync.WaitGroup
-	for name, v := range m {
-		wg.Go(func() { try(what+" "+name, func() { f(name, v) }) })
-	}
-	wg.Wait()
 }
 
 // until polls until cond is true. The timeout of ctx ends it.
@@ -148,3 +145,7 @@ func equal[T comparable](what string, got, want T) {
 		panic(fmt.Sprintf("%s is %v, want %v", what, got, want))
 	}
 }
+
+func note(key, text string) { ok(rdb.HSet(ctx, "notes", key, text).Err()) }
+
+func noted(key string) string { return must(rdb.HGet(ctx, "notes", key).Result()) }

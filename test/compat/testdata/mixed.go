@@ -29,24 +29,21 @@ func (p pair) meet(at string) {
 	ok(rdb.BLPop(ctx, time.Minute, "meet:"+at+":"+p.other).Err())
 }
 
-// sharings are what the files for later releases add to mixed. Each runs if both processes have it.
-var sharings = map[string]func(n string, p pair){}
+func init() {
+	modes["mixed"] = func(args []string) {
+		dial(args[0])
+		mixed(pair{me: args[1], other: args[2]})
+	}
+}
 
 // mixed is one of two processes in a rolling deploy.
 func mixed(p pair) {
-	for name := range sharings {
-		ok(rdb.SAdd(ctx, "sharings:"+p.me, name).Err())
-	}
 	p.meet("start")
 	sharePrimitives(p)
-	together("share", sharings, func(name string, share func(string, pair)) {
-		if must(rdb.SIsMember(ctx, "sharings:"+p.other, name).Result()) {
-			share("shared:"+name, p)
-		}
-	})
+	together("share", sharings, func(name string, share func(string, pair)) { share("shared:"+name, p) })
 }
 
-// sharePrimitives uses what every release has. Semaphores have one permit.
+// sharePrimitives uses locks, semaphores, a latch and a limiter. Semaphores have one permit.
 func sharePrimitives(p pair) {
 	me, other, meet := p.me, p.other, p.meet
 	takers := map[string]taker{
@@ -146,4 +143,13 @@ func sharePrimitives(p pair) {
 // awaitSubscriber blocks until a client has subscribed to a channel of the name n.
 func awaitSubscriber(n string) {
 	until(func() bool { return len(must(rdb.PubSubChannels(ctx, "*"+n+"*").Result())) > 0 })
+}
+
+// together tries f for all of m at once.
+func together[T any](what string, m map[string]T, f func(name string, v T)) {
+	var wg sync.WaitGroup
+	for name, v := range m {
+		wg.Go(func() { try(what+" "+name, func() { f(name, v) }) })
+	}
+	wg.Wait()
 }

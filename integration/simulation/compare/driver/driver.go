@@ -1,5 +1,5 @@
-// Package driver implements call.Client with holdfast. scripts/compare.sh copies it into each release that it compares, so
-// it uses only the root package, and only functions that every release has.
+// Package driver implements call.Client with holdfast. scripts/compare.sh copies it into each commit that it compares, so
+// it uses only the root package, and only functions that the last release has too.
 package driver
 
 import (

@@ -1,10 +1,9 @@
-// Package fleet tests who gets a name when clients of a release and of this tree wait for it, in fake time.
+// Package fleet tests who gets a name when clients of the last release and of this tree wait for it, in fake time.
 // scripts/compat.sh builds it with the release as the module "release".
 package fleet
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"slices"
 	"sync"
@@ -22,16 +21,6 @@ import (
 
 	old "release"
 )
-
-var release = flag.String("release", "", "the short hash of the release")
-
-// queues reports whether the release has the queue of clients. Earlier ones are outsiders, and share one ticket.
-func queues() bool { return !slices.Contains([]string{"9a3b61f", "f454777", "bdda5fd"}, *release) }
-
-// passesToBacklog reports whether the release passes write locks among its callers.
-func passesToBacklog() bool {
-	return queues() && !slices.Contains([]string{"67c073e", "c9a80e6", "d2e41a7", "ccab887", "8b24ce3", "ed66b60", "dfcf9d1"}, *release)
-}
 
 const (
 	name = "n"
@@ -128,7 +117,6 @@ func play(t *testing.T, title, kind string, f func(s *bubble.Scene)) {
 //go:noinline
 func TestMain(m *testing.M) {
 	bubble.SilenceLogs()
-	server.AcceptLuaNumbers = true
 	m.Run()
 }
 
@@ -145,8 +133,7 @@ func TestBothVersionsGetTurns(t *testing.T) {
 						clients = append(clients, newClient(s, kind))
 					}
 					// With these locks, a turn of this tree can have more holds than one of the release.
-					passesMore := kind == "leased" || kind == "owners" || (kind == "write" && !passesToBacklog())
-					countsTurns := passesMore && callers > 1 && queues()
+					countsTurns := (kind == "leased" || kind == "owners") && callers > 1
 					turns := make([]int, len(clients))
 					lastTurn, longestWait := time.Now(), time.Duration(0) // of the release's client
 					previous := -1                                        // the client of the last hold
@@ -176,11 +163,7 @@ func TestBothVersionsGetTurns(t *testing.T) {
 					s.Logf("turns: %v; the release waited at most %v", turns, longestWait)
 					assert.LessOrEqual(s, longestWait, time.Duration(len(clients)+1)*oneTurn, "longest wait of the release's client")
 					equal := allTurns / len(clients)
-					if queues() {
-						assert.GreaterOrEqual(s, slices.Min(turns), equal*9/10, "turns: %v", turns)
-					} else { // an outsider also races for every release
-						assert.GreaterOrEqual(s, slices.Min(turns[1:]), equal/4, "turns: %v", turns)
-					}
+					assert.GreaterOrEqual(s, slices.Min(turns), equal*9/10, "turns: %v", turns)
 				})
 			}
 		}
@@ -207,17 +190,13 @@ func TestWaitersOfBothVersionsAreServedWithoutDelay(t *testing.T) {
 			start := time.Now()
 			wg.Wait()
 			s.Logf("served in %v: %v", time.Since(start), order)
-			if queues() {
-				require.True(s, slices.IsSorted(order), "order of service: %v", order)
-				s.RequireElapsed(start, 0, 3*waiters, "all were served")
-			} else { // an outsider's release makes no offer, so the front may have to subscribe first
-				require.Less(s, time.Since(start), waiters*50*time.Millisecond)
-			}
+			require.True(s, slices.IsSorted(order), "order of service: %v", order)
+			s.RequireElapsed(start, 0, 3*waiters, "all were served")
 		})
 	}
 }
 
-// The release's clients race instead of queuing, so no wait has a bound until they are done.
+// Clients that may not use channels exclude each other, and all their calls are served.
 func TestBothVersionsShareANameWithoutChannels(t *testing.T) {
 	const clients, calls = 4, 20
 	for _, kind := range kinds {

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/rquota"
 )
 
-// Quotas, token keys that expire, WithLimit and the queue of clients were added in 67c073e.
+// Format 4 adds quotas, token keys that expire, WithLimit, a response's resource and a group's liveness.
 func init() {
 	states["quota"] = state{writeQuota, readQuota}
 	states["paused-quota"] = state{writePausedQuota, readPausedQuota}
@@ -22,13 +22,7 @@ func init() {
 	states["expiring-token"] = state{writeExpiringToken, readExpiringToken}
 	states["expiring-election"] = state{writeExpiringElection, readExpiringElection}
 	states["limit"] = state{writeLimit, readLimit}
-	for kind, take := range queued {
-		states["queue-"+kind] = state{func(n string) { writeQueue(n, take) }, func(n string) { readQueue(n, take) }}
-		sharings["queue-"+kind] = func(n string, p pair) { shareQueue(n, p, take) }
-	}
-	sharings["quota"] = shareQuota
-	sharings["expiring-token"] = shareExpiringTokens
-	sharings["limit"] = shareLimit
+	states["responses-of-two-resources"] = state{writeTwoResponses, readTwoResponses}
 }
 
 // decade is a period in which nothing is refilled while the check runs. Its current window ends in December 2029.
@@ -88,6 +82,7 @@ func readAwaitedQuota(n string) {
 // request returns the status of a request by a customer whose plan allows two.
 func request(customer string) int {
 	limited := must(holdfasthttp.RateLimit(client, holdfasthttp.RateLimitConfig{
+		Name:    "default",
 		Key:     func(*http.Request) string { return customer },
 		Limits:  func(*http.Request) []rquota.Limit { return []rquota.Limit{rquota.Window("plan", 2, decade)} },
 		Timeout: time.Minute, FailClosed: true,
@@ -102,18 +97,6 @@ func writeRequestQuota(n string) { equal("first request", request(n), http.Statu
 func readRequestQuota(n string) {
 	equal("second request", request(n), http.StatusNotFound)
 	equal("third request", request(n), http.StatusTooManyRequests)
-}
-
-// shareQuota checks that both processes count in one quota.
-func shareQuota(n string, p pair) {
-	p.meet(n)
-	for range 25 {
-		equal("allowed", must(quota(n).Allow(ctx)).Allowed, true)
-		ok(must(quota(n).Acquire(ctx)).Settle(ctx, rquota.Cost("window", 3)))
-	}
-	p.meet(n + " used")
-	equal("remaining", remaining(quota(n)), [2]int64{0, 800})
-	equal("allowed at the limit", must(quota(n).Allow(ctx)).Allowed, false)
 }
 
 func withTokenTTL() *holdfast.Client { return connect(holdfast.WithTokenTTL(10 * time.Hour)) }
@@ -157,19 +140,6 @@ func readExpiringElection(n string) {
 	tokenExpires(n)
 }
 
-// shareExpiringTokens checks that tokens grow across both processes.
-func shareExpiringTokens(n string, p pair) {
-	l := withTokenTTL().FencedLock(n)
-	ok(rdb.SetNX(ctx, n+" last", 0, 0).Err())
-	p.meet(n)
-	for range 50 {
-		h := must(l.Lock(ctx))
-		equal("the token is larger than the last", h.Token() > must(rdb.GetSet(ctx, n+" last", h.Token()).Int64()), true)
-		ok(h.Unlock(ctx))
-	}
-	tokenExpires(n)
-}
-
 func writeLimit(n string) {
 	s := client.ExpirableSemaphore(n).WithLimit(3)
 	note(n+" id", must(s.Acquire(ctx, holdfast.Lease(time.Hour))).ID())
@@ -185,95 +155,20 @@ func readLimit(n string) {
 	equal("keys left", must(rdb.Exists(ctx, n, "{"+n+"}:timeout").Result()), 0)
 }
 
-// shareLimit checks that four callers of each process never hold more than the limit.
-func shareLimit(n string, p pair) {
-	s := client.ExpirableSemaphore(n).WithLimit(3)
-	p.meet(n)
-	together("caller", map[string]int{"1": 1, "2": 2, "3": 3, "4": 4}, func(string, int) {
-		for range 25 {
-			ok(s.Do(ctx, func(context.Context) error {
-				equal("at most three inside", must(rdb.Incr(ctx, "inside:"+n).Result()) <= 3, true)
-				return rdb.Decr(ctx, "inside:"+n).Err()
-			}))
-		}
-	})
-	p.meet(n + " done")
-	equal("available", must(s.Available(ctx)), 3)
-}
+// mounts are two resources for which the middleware sees the same path.
+var mounts = []string{"/shop", "/outlet"}
 
-// A detacher waits for the name n, and returns a handle that any process can release.
-type detacher struct {
-	take    func(c *holdfast.Client, n string) (handle string)
-	release func(n, handle string)
-}
-
-func lockDetacher(lock func(c *holdfast.Client, n string) holdfast.Locker) detacher {
-	return detacher{
-		func(c *holdfast.Client, n string) string { return must(must(lock(c, n).Lock(ctx)).Detach()) },
-		func(_, handle string) { ok(must(client.Resume(ctx, handle)).Unlock(ctx)) },
+// writeTwoResponses uses one key for two resources. The first response is stored under the shared name, and the second
+// under its own name.
+func writeTwoResponses(n string) {
+	for _, mount := range mounts {
+		w := postUnder(mount, n, "amount=5", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, mount) })
+		equal("body", w.Body.String(), mount)
 	}
 }
 
-// queued has the primitives whose clients wait in the queue of clients.
-var queued = map[string]detacher{
-	"plain":  lockDetacher(func(c *holdfast.Client, n string) holdfast.Locker { return c.Lock(n) }),
-	"fenced": lockDetacher(func(c *holdfast.Client, n string) holdfast.Locker { return c.FencedLock(n) }),
-	"write":  lockDetacher(func(c *holdfast.Client, n string) holdfast.Locker { return c.RWLock(n).Write() }),
-	"semaphore": {
-		func(c *holdfast.Client, n string) string {
-			ok(c.Semaphore(n).WithDefault(1).Acquire(ctx, 1))
-			return ""
-		},
-		func(n, _ string) { ok(client.Semaphore(n).Release(ctx, 1)) },
-	},
-	"limit": {
-		func(c *holdfast.Client, n string) string {
-			return must(c.ExpirableSemaphore(n).WithLimit(1).Acquire(ctx, holdfast.Lease(time.Hour))).ID()
-		},
-		func(n, id string) { ok(client.ExpirableSemaphore(n).WithLimit(1).Release(ctx, id)) },
-	},
-}
-
-func awaitQueued(n string, clients int) {
-	until(func() bool { return must(client.Inspect(ctx, n)).QueuedClients == clients })
-}
-
-// writeQueue leaves a holder, and the tickets of two clients that die with the process.
-func writeQueue(n string, d detacher) {
-	note(n, d.take(client, n))
-	for range 2 {
-		go try("wait for "+n, func() { d.take(connect(), n) })
+func readTwoResponses(n string) {
+	for _, mount := range mounts {
+		equal("body", postUnder(mount, n, "amount=5", http.NotFound).Body.String(), mount)
 	}
-	awaitQueued(n, 2)
-}
-
-// readQueue joins the queue behind the dead clients, and is served although it never polls.
-func readQueue(n string, d detacher) {
-	awaitQueued(n, 2)
-	handle := make(chan string, 1)
-	go try("wait for "+n, func() { defer close(handle); handle <- d.take(connect(), n) })
-	awaitQueued(n, 3)
-	d.release(n, noted(n))
-	d.release(n, <-handle)
-}
-
-// shareQueue puts two clients of each process into one queue. All are served although none polls.
-func shareQueue(n string, p pair, d detacher) {
-	var handle string
-	if p.me == "old" {
-		handle = d.take(client, n)
-	}
-	p.meet(n)
-	clients := map[string]func(){
-		"1": func() { d.release(n, d.take(connect(), n)) },
-		"2": func() { d.release(n, d.take(connect(), n)) },
-		"holder": func() {
-			awaitQueued(n, 4)
-			p.meet(n + " queued")
-			if p.me == "old" {
-				d.release(n, handle)
-			}
-		},
-	}
-	together("client", clients, func(_ string, f func()) { f() })
 }

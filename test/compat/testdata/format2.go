@@ -8,9 +8,12 @@ import (
 	"github.com/holdfast-go/holdfast/relection"
 )
 
-// Elections, minimum times and two public types were added in f454777.
+// label replaces the default, which has the name of the host.
+const label = "compat"
+
+// Format 2 adds elections and minimum times. A writer's handle no longer has the suffix ":write".
 func init() {
-	aliases = append(aliases, &holdfast.Wanted{}, &holdfast.HeldLock{})
+	options = append(options, holdfast.WithLabel(label))
 
 	states["election"] = state{func(n string) {
 		told := make(chan error, 2)
@@ -22,12 +25,13 @@ func init() {
 		}()
 		ok(<-told)
 		note(n, client.ID())
+		noteToken(n, must(client.FencedLock(n).CurrentToken(ctx)))
 	}, func(n string) {
 		l := must(client.Election(n).Leader(ctx))
-		equal("leader", l, relection.Leader{Label: l.Label, Client: noted(n), Value: "here", Token: 1})
+		equal("leader", l, relection.Leader{Label: label, Client: noted(n), Value: "here", Token: notedToken(n)})
 		must(client.FencedLock(n).ForceUnlock(ctx))
 		is(client.Election(n).Run(ctx, func(ctx context.Context, _ relection.Term) error {
-			equal("next term", must(client.Election(n).Leader(ctx)).Token, 2)
+			equal("the next term is later", must(client.Election(n).Leader(ctx)).Token > l.Token, true)
 			return context.Canceled
 		}), context.Canceled)
 	}}

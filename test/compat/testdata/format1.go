@@ -2,7 +2,7 @@ package main
 
 import (
 	"database/sql"
-	"os"
+	"strconv"
 	"time"
 
 	_ "modernc.org/sqlite"
@@ -13,9 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// A state is what one version stores under the name n, and what another then expects.
-type state struct{ write, read func(n string) }
-
+// Format 1 has Redisson's keys, handles, and fenced rows and values.
 var states = map[string]state{
 	"semaphore": {func(n string) {
 		must(client.Semaphore(n).TrySetPermits(ctx, 10))
@@ -64,12 +62,7 @@ var states = map[string]state{
 		ok(client.RateLimiter(n).TryAcquire(ctx, 3))
 		is(client.RateLimiter(n).TryAcquire(ctx, 1), holdfast.ErrNotAcquired)
 	}},
-	"token": {func(n string) {
-		ok(client.FencedLock(n).RaiseToken(ctx, 41))
-		ok(must(client.FencedLock(n).TryLock(ctx)).Unlock(ctx))
-	}, func(n string) {
-		equal("next token", must(client.FencedLock(n).TryLock(ctx)).Token(), 43)
-	}},
+	"token": {func(n string) { writeTokenAbove(n, 41) }, readToken},
 	"fence-redis": {func(n string) {
 		ok(must(fence.NewValues(rdb)).By("a").Set(ctx, n, 7, []byte("old"), 0))
 	}, func(n string) {
@@ -82,9 +75,11 @@ var states = map[string]state{
 	}},
 	"fence-sql": {func(n string) {
 		db, t := table()
+		defer func() { ok(db.Close()) }()
 		ok(t.By("a").Put(ctx, db, 7, n, fence.Set("v", "old")))
 	}, func(n string) {
 		db, t := table()
+		defer func() { ok(db.Close()) }()
 		equal("token", must(t.Seen(ctx, db, n)), 7)
 		is(t.By("b").Claim(ctx, db, 7, n), fence.ErrStale)
 		ok(t.By("a").Claim(ctx, db, 7, n))
@@ -117,11 +112,13 @@ func rival(kind, n string) rlock.Locker {
 func init() {
 	for kind, lock := range locks {
 		states["handle-"+kind] = state{func(n string) {
-			note(n, must(must(lock(n).TryLock(ctx)).Detach()))
+			h := must(lock(n).TryLock(ctx))
+			noteToken(n, h.Token())
+			note(n, must(h.Detach()))
 		}, func(n string) {
 			is(errOf(rival(kind, n).TryLock(ctx)), holdfast.ErrNotAcquired)
 			h := must(client.Resume(ctx, noted(n)))
-			equal("token kept", h.Token() == 1, kind == "fenced")
+			equal("token kept", h.Token(), notedToken(n))
 			is(errOf(client.Resume(ctx, noted(n))), holdfast.ErrNotHeld)
 			ok(h.Extend(ctx, 2*time.Hour))
 			ok(h.Unlock(ctx))
@@ -136,11 +133,24 @@ func init() {
 	}
 }
 
-func note(key, text string)   { ok(rdb.HSet(ctx, "notes", key, text).Err()) }
-func noted(key string) string { return must(rdb.HGet(ctx, "notes", key).Result()) }
+func noteToken(n string, token int64) { note(n+" token", strconv.FormatInt(token, 10)) }
+func notedToken(n string) int64       { return must(strconv.ParseInt(noted(n+" token"), 10, 64)) }
+
+func writeTokenAbove(n string, floor int64) {
+	ok(client.FencedLock(n).RaiseToken(ctx, floor))
+	h := must(client.FencedLock(n).TryLock(ctx))
+	noteToken(n, h.Token())
+	ok(h.Unlock(ctx))
+}
+
+func readToken(n string) {
+	l := client.FencedLock(n)
+	equal("current token", must(l.CurrentToken(ctx)), notedToken(n))
+	equal("the next token is larger", must(l.TryLock(ctx)).Token() > notedToken(n), true)
+}
 
 func table() (*sql.DB, *fence.Table) {
-	db := must(sql.Open("sqlite", os.Args[3]))
+	db := must(sql.Open("sqlite", dbFile))
 	must(db.ExecContext(ctx, "CREATE TABLE IF NOT EXISTS t (k TEXT PRIMARY KEY, f INTEGER, h TEXT, v TEXT)"))
 	return db, must(fence.NewTable(fence.SQLite, fence.Names{Table: "t", Key: "k", Fence: "f", Holder: "h"}))
 }

@@ -9,15 +9,12 @@ import (
 	"github.com/holdfast-go/holdfast/rquota"
 )
 
-// The records of jobs, and a quota's calendars, Reset and queue of clients were added in c9a80e6.
+// Format 5 adds job records of five fields, calendars, and more entries in a quota.
 func init() {
 	states["job"] = state{writeJob, readJob}
 	states["failed-job"] = state{writeFailedJob, readJob}
+	states["running-job"] = state{writeRunningJob, readRunningJob}
 	states["calendar"] = state{writeCalendar, readCalendar}
-	states["queue-quota"] = state{func(n string) { writeQueue(n, wholeQuota) }, func(n string) { readQueue(n, wholeQuota) }}
-	sharings["job"] = shareJob
-	sharings["calendar"] = shareCalendar
-	sharings["queue-quota"] = func(n string, p pair) { shareQueue(n, p, wholeQuota) }
 }
 
 // often is the schedule of the jobs.
@@ -80,20 +77,24 @@ func readJob(n string) {
 	})
 }
 
-// shareJob has each process run the job ten times. The runs don't overlap, and no due time is repeated.
-func shareJob(n string, p pair) {
-	ok(rdb.SetNX(ctx, n+" last", 0, 0).Err())
-	p.meet(n)
-	runs := 0
-	runJob(n, often, func(due time.Time, stop func()) error {
-		if runs++; runs == 10 {
-			stop()
-		}
-		equal("runs at once", must(rdb.Incr(ctx, "inside:"+n).Result()), 1)
-		defer func() { ok(rdb.Decr(ctx, "inside:"+n).Err()) }()
-		equal("the due time is later than the last", due.UnixMilli() > must(rdb.GetSet(ctx, n+" last", due.UnixMilli()).Int64()), true)
-		return nil
-	})
+// writeRunningJob starts a run, during which the process exits.
+func writeRunningJob(n string) {
+	started := make(chan error)
+	go func() {
+		started <- client.RunJob(ctx, n, holdfast.Job{Next: often, Func: func(ctx context.Context, due time.Time) error {
+			noteOwed(n, due)
+			started <- nil
+			<-ctx.Done()
+			return ctx.Err()
+		}})
+	}()
+	ok(<-started)
+}
+
+// readRunningJob takes the run over.
+func readRunningJob(n string) {
+	equal("was locked", must(client.Lock(n).ForceUnlock(ctx)), true)
+	readJob(n)
 }
 
 // calendar returns a quota with every kind of calendar. It is noon in their zone when the first process uses the name,
@@ -127,31 +128,4 @@ func readCalendar(n string) {
 	equal("remaining afterwards", remainingOfCalendar(q), [3]int64{0, 699, 599})
 	ok(q.Reset(ctx))
 	equal("remaining after a reset", remainingOfCalendar(q), [3]int64{100, 1000, 1000})
-}
-
-// shareCalendar checks that both processes count in the same periods, and that a refund survives the other's charges.
-func shareCalendar(n string, p pair) {
-	q := calendar(n)
-	grant := must(q.Acquire(ctx, rquota.Cost("month", 300)))
-	p.meet(n)
-	for range 49 {
-		equal("allowed", must(q.Allow(ctx)).Allowed, true)
-	}
-	p.meet(n + " used")
-	ok(grant.Settle(ctx, rquota.Cost("month", 51)))
-	p.meet(n + " settled")
-	equal("remaining", remainingOfCalendar(q), [3]int64{0, 800, 900})
-	equal("allowed at the limit", must(q.Allow(ctx)).Allowed, false)
-}
-
-// wholeQuota takes all of a quota, and gives it back with Reset.
-var wholeQuota = detacher{
-	func(c *holdfast.Client, n string) string {
-		waiting, cancel := context.WithCancel(context.Background()) // Acquire doesn't wait for what is due after a deadline
-		defer cancel()
-		defer context.AfterFunc(ctx, cancel)()
-		must(c.Quota(n, rquota.Window("window", 1, decade)).Acquire(waiting))
-		return ""
-	},
-	func(n, _ string) { ok(client.Quota(n, rquota.Window("window", 1, decade)).Reset(ctx)) },
 }
