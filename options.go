@@ -165,7 +165,7 @@ func WithPubSubIdleTimeout(d time.Duration) Option {
 //
 // An acquisition with too few acknowledgments is undone, except for the Allow of a quota or a rate limiter. The call
 // returns a [NotReplicatedError] at once, even if it is a blocking call. A renewal is retried until the lease expires.
-// The option also covers Extend, Detach, stored results and the records of jobs. A failover can still lose other
+// The option also covers Extend, Detach, replayed results and the records of jobs. A failover can still lose other
 // changes, such as a release, TrySetPermits, CountDown or RaiseToken.
 //
 // n must be at least 1. The wait for the replicas counts toward the time set by [Wait]. timeout must be positive, at
@@ -351,8 +351,8 @@ func cleanLabel(s string) string {
 // WithLogger sets the logger for lost holds, failed renewals, lost connections and requests that time out.
 // Set it in production. go-redis logs separately to stderr; see [RedisLogger].
 //
-// Without this option, the client logs to [slog.Default], but only errors, warnings about your set-up or code, and
-// calls that have been blocked for 10 s. It omits repeated records. The manual lists the [three rules] that decide
+// Without this option, the client logs to [slog.Default], but only errors, warnings about your set-up or code, failed
+// releases, and calls that have been blocked for 10 s. It omits repeated records. The manual lists the [three rules] that decide
 // which records are logged. WithLogger(slog.New(slog.DiscardHandler)) silences the client.
 //
 // The handler runs on a background goroutine, so it never delays a call, a renewal or the end of a hold. If it

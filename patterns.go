@@ -140,17 +140,18 @@ type Result struct {
 // or the lock is lost, nothing is stored, and the next call runs fn again. The options are those of Locker.TryLock. So
 // if another call with the same name is running, Idempotent waits for it only if you pass [Wait].
 //
-// While Redis is unavailable, fn isn't called. If Redis fails after fn has succeeded, Idempotent returns the result and nil
-// after the command timeout. The client keeps the lock, and retries storing the result for up to one lease. If that never
-// succeeds, the client logs an error, and a duplicate runs fn again. The retries use the values of ctx, so ctx must not be
-// a pooled context such as a *gin.Context.
+// While Redis is unavailable, fn isn't called. Once fn has succeeded, Idempotent waits for the result to be stored, for up to
+// the command timeout, even if ctx ends sooner. If Redis or its replicas don't confirm that, it still returns the result and
+// nil. The client keeps the lock, and retries storing the result for up to one lease, or until the client is closed. If that
+// never succeeds, the client logs an error, and a duplicate runs fn again. The retries use the values of ctx, so ctx must not
+// be a pooled context such as a *gin.Context.
 //
 // Errors:
 //
 //   - [ErrNotAcquired] if another call is running, or if the caller holds the lock with that name.
 //   - The error of fn. That can be the ErrNotAcquired of another lock; NotAcquiredError.Name tells which lock was busy.
-//   - [ErrLost], [ErrNotHeld] or [ErrClosed] if the hold ended before the result was stored, and [ErrDenied] if Redis refuses
-//     to store it. Result.Value is still the value of fn.
+//   - [ErrLost], [ErrNotHeld] or [ErrClosed] if the hold ended before fn returned, or if Redis then reports its loss. [ErrDenied]
+//     if Redis refuses to store the result. If fn has succeeded, Result.Value is still its value.
 //   - [ErrNotReplicated] if the call finds a stored result, but too few replicas acknowledge that result. The call then
 //     returns this error instead of the result.
 //   - [ErrInvalid] if fn is nil, or keep is less than a millisecond.

@@ -1,6 +1,7 @@
 // Package inspect reads the state of a primitive from Redis: its kind, holders, waiters and remaining lease. The state
 // includes the holders and waiters of Redisson clients. The reports of holdfast clients add ages, source lines and
 // deadlocks. Use the package through the methods Inspect, Locks, Watch and Waits of holdfast.Client.
+// [Reader] is for this module only.
 package inspect
 
 import (

@@ -114,12 +114,13 @@ start_server() {
   return 1
 }
 
-# changelog_names prints the identifiers and flags that are in backticks in the section Unreleased of the changelog.
+# changelog_names prints the names in backticks in the column "removed" or "changed" of the changelog's section Unreleased.
 changelog_names() {
-  awk -F '`' '
+  awk -F '|' '
     /^## / { unreleased = ($0 ~ /^## \[Unreleased\]/) }
-    unreleased { for (i = 2; i < NF; i += 2) print $i }' "$root/CHANGELOG.md" |
-    sed -E 's/\(\*([A-Za-z0-9_.]+)\)\./\1./g' | tr -cs 'A-Za-z0-9_.-' '\n'
+    !/^ *\|/ { listed = 0 }
+    unreleased && $2 ~ /^ (removed|changed) $/ { listed = 1 }
+    listed { n = split($2, spans, "`"); for (i = 2; i < n; i += 2) print spans[i] }' "$root/CHANGELOG.md"
 }
 
 # judge reads one break from each line: the names that accept it, separated by commas, and then its description.
@@ -131,7 +132,7 @@ judge() {
     if grep -qxF -e "${names//,/$'\n'}" changelog.names; then
       echo "accepted: $description"
     else
-      echo "REFUSED: $description; to accept it, name \`${names//,/\` or \`}\` under [Unreleased] in CHANGELOG.md"
+      echo "REFUSED: $description; to accept it, name \`${names//,/\` or \`}\` in the column \"removed\" or \"changed\" under [Unreleased] in CHANGELOG.md"
       rc=1
     fi
   done
@@ -147,14 +148,14 @@ kept() {
   comm -23 old.lines new.lines | awk '{ print $1, $0 ": removed or changed" }' | judge
 }
 
-# module_only prints the functions and methods in a directory whose doc comments reserve them for this module.
+# module_only prints the types, functions and methods in a directory whose doc comments reserve them for this module.
 module_only() {
   awk '
     /^\/\/ Deprecated: For this module only/ { reserved = 1 }
     /^\/\// { next }
-    reserved && /^func / { print }
+    reserved && /^(func|type) / { print }
     { reserved = 0 }' "$1"/*.go |
-    sed -E 's/^func (\(([a-z]+ )?\*?([A-Za-z0-9_]+)[^)]*\) )?([A-Za-z0-9_]+).*/\3.\4/; s/^\.//'
+    sed -E 's/^(func|type) (\(([a-z]+ )?\*?([A-Za-z0-9_]+)[^)]*\) )?([A-Za-z0-9_]+).*/\4.\5/; s/^\.//'
 }
 
 # api_breaks prints the incompatible changes of the package with import path $1, for judge. $2 is its directory in the
@@ -171,8 +172,10 @@ api_breaks() {
     sed -E 's/^- //; s/^\(\*([^)]+)\)/\1/' | while IFS= read -r change; do
     name=${change%%[:, ]*}
     # No user can name the type settings, which apidiff reaches through the parameter of holdfast.Option.
-    if [[ $change != settings.* && $change != *'method set of *settings:'* ]] && ! grep -qxF -e "$name" module_only.names; then
-      echo "$name,$package.$name $package.$change"
+    if [[ $change != settings.* && $change != *'method set of *settings:'* ]] && ! grep -qxF -e "$name" -e "${name%%.*}" module_only.names; then
+      # Only a member, or a name of the root package, may be written without its package.
+      if [[ $name = *.* || $package = holdfast ]]; then printf '%s,' "$name"; fi
+      echo "$package.$name $package.$change"
     fi
   done
 }

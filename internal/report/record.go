@@ -56,7 +56,7 @@ type Item struct {
 type Hold struct {
 	Item
 	Owner Text `json:"owner"` // the holder ID, or the ID of a permit
-	// Youngest is the age in ms of the youngest member, so it began at Report.WrittenAt - *Youngest. The client's holds
+	// Youngest is the age in ms of the youngest member, so it began at Report.WrittenAt - Youngest. The client's holds
 	// of the same key that are too young to be reported count as members here, though not in Count. A change of this
 	// field alone is written within refreshInterval. It is written even if it is 0, because the last release takes
 	// its absence for an unknown age.

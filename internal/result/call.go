@@ -131,6 +131,9 @@ func (c call) run(ctx context.Context) (Outcome, error) {
 		return Outcome{Value: value, Replayed: true}, nil
 	}
 	if value, err = c.fn(c.hold.Context()); err != nil {
+		if ended := c.hold.EndedError(); ended != nil { // the error of fn may be just context.Canceled
+			err = errors.Join(err, ended)
+		}
 		return Outcome{}, err
 	}
 	if err = c.hold.EndedError(); err != nil {

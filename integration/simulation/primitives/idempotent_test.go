@@ -167,3 +167,15 @@ func TestIdempotentFailsIfItsResultIsRefusedOrItsHoldHasEnded(t *testing.T) {
 		})
 	}
 }
+
+func TestIdempotentReportsTheLossThatHasCanceledItsFunction(t *testing.T) {
+	play(t, func(s scene) {
+		_, err := s.client("a").Idempotent(s.Ctx, "payment", time.Hour, func(ctx context.Context) ([]byte, error) {
+			s.Servers[0].DB().Del("payment")
+			<-ctx.Done()
+			return nil, ctx.Err()
+		})
+		require.ErrorIs(s, err, context.Canceled)
+		require.ErrorIs(s, err, holdfast.ErrLost)
+	})
+}
