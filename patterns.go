@@ -142,9 +142,9 @@ type Result struct {
 //
 // While Redis is unavailable, fn isn't called. Once fn has succeeded, Idempotent waits for the result to be stored, for up to
 // the command timeout, even if ctx ends sooner. If Redis or its replicas don't confirm that, it still returns the result and
-// nil. The client keeps the lock, and retries storing the result for up to one lease, or until the client is closed. If that
-// never succeeds, the client logs an error, and a duplicate runs fn again. The retries use the values of ctx, so ctx must not
-// be a pooled context such as a *gin.Context.
+// nil. The client keeps the lock, and retries storing the result for up to one lease, or until the client is closed. So call
+// [Client.Shutdown] before the process exits. If the retries never succeed, the client logs an error, and a duplicate runs fn
+// again. The retries use the values of ctx, so ctx must not be a pooled context such as a *gin.Context.
 //
 // Errors:
 //

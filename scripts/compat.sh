@@ -209,9 +209,10 @@ json_fields() {
   local dir
   "./$1.command" --redis "redis://$addr" ls --all --json | grep -oE '"[a-zA-Z0-9_]+":|"kind":"[^"]*"' |
     sed -E 's/^"kind":"(.*)"$/\1 (kind in ls --json)/; s/^"(.*)":$/\1 (field in ls --json)/'
-  for dir in inspect cmd/holdfast; do
-    grep -rhoE --include='*.go' --exclude='*_test.go' 'json:"[a-zA-Z0-9_]+' "$(tree "$1")/$dir" |
-      sed -E "s|^json:\"(.*)|\1 (JSON field in $dir)|"
+  for dir in inspect cmd/holdfast internal/checkup; do
+    find "$(tree "$1")/$dir" -maxdepth 1 -name '*.go' ! -name '*_test.go' ! -name 'demo_*' -exec cat {} + | awk -v dir="$dir" '
+      /^(type|func) / { owner = $0; sub(/^(type|func) /, "", owner); gsub(/^\([^ ]* |[*(]|\) .*| .*/, "", owner) }
+      match($0, /json:"[a-zA-Z0-9_]+/) { print substr($0, RSTART + 6, RLENGTH - 6), "(JSON field of", owner, "in", dir ")" }'
   done
 }
 

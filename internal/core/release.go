@@ -78,7 +78,7 @@ func (s *Services) flushFailedReleases() bool {
 	f.isLogging, f.count, f.err = count > 0, 0, nil
 	f.mu.Unlock()
 	if count > 0 {
-		s.Log.WarnContext(repeat.Usually(), "holdfast: a release failed after its function had returned; at worst the name stays busy until its lease expires",
+		s.Log.WarnContext(repeat.Admitted(), "holdfast: a release failed after its function had returned; at worst the name stays busy until its lease expires",
 			"name", name, "cause", err, "releases", count)
 	}
 	return count > 0

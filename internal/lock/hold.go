@@ -235,7 +235,6 @@ func (e *entry) releaseAndUnlock(ctx context.Context, now time.Time, g *grant, c
 
 	err := e.waitForOp(ctx, op, "unlock", canceled)
 	if errors.Is(err, errs.ErrLost) {
-		g.logLoss(errGoneAtRelease)
 		g.tracker.LostAtRelease(ctx, errs.ErrLost)
 	} else {
 		g.tracker.Released(ctx, err)

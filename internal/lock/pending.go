@@ -96,6 +96,9 @@ func (e *entry) completeOpLocked(op *pendingOp, err error) {
 	if g := op.grant; errors.Is(err, errs.ErrLost) && g != nil && errors.Is(g.cause, errs.ErrReleased) {
 		g.cause = errs.ErrLost // it was lost before its release
 		e.recordEndLocked(g, errs.Lost)
+		if op.kind != opReenter { // here, because the caller of Unlock may have left
+			e.afterUnlockLocked(func() { g.logLoss(errGoneAtRelease) })
+		}
 	}
 	if op.kind == opRelease && errors.Is(err, errs.ErrDenied) {
 		e.afterUnlockLocked(func() { e.svc.WarnRefusedRelease(op.grant.callSite, e.name, err) })

@@ -27,7 +27,7 @@ func AtLine(line string) context.Context { return Mark{line, UsualInterval}.cont
 // Usually returns the context for a record that has no calling line, and is shown once per UsualInterval.
 func Usually() context.Context { return AtLine("") }
 
-// Admitted returns the context for a record that is always shown, because Limit.Admit has admitted it.
+// Admitted returns the context for a record that is always shown, because its sender limits the rate, as with Limit.Admit.
 func Admitted() context.Context { return Mark{}.context() }
 
 // MarkOf returns the mark in a record's context.

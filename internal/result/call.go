@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/repeat"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
@@ -167,10 +168,12 @@ func (c call) store(ctx context.Context, value []byte) error {
 	return err
 }
 
-// retryStore tries to store the result for one lease, and then releases the lock. err is that of the last attempt.
+// retryStore tries to store the result for one lease, or for longer if the hold has a longer lease. It then releases the lock.
+// err is that of the last attempt.
 func (c call) retryStore(ctx context.Context, value []byte, err error) {
 	svc := c.lock.Object().Svc
-	for end := time.Now().Add(svc.Lease); task.Sleep(storeBackoff, svc.Tasks.Done()); {
+	end := time.Now().Add(max(svc.Lease, time.Until(c.hold.ExpiresAt())))
+	for task.Sleep(storeBackoff, svc.Tasks.Done()) {
 		err = c.store(ctx, value)
 		if err == nil || errors.Is(err, errs.ErrNotHeld) || time.Now().After(end) {
 			break
@@ -182,6 +185,13 @@ func (c call) retryStore(ctx context.Context, value []byte, err error) {
 	svc.ReleaseOrLog(ctx, c.hold)
 }
 
+// logUnstored logs a result that may be missing. Unless its caller has had that error, even a client without a logger shows
+// every such record, because an operator needs each name. An outage causes at most one for each call that was running.
 func (c call) logUnstored(cause error) {
-	c.lock.Object().Svc.Log.Error("holdfast: the result of an idempotent call was not stored; a duplicate may run it again", "name", c.lock.Name(), "cause", cause)
+	mark := repeat.Admitted()
+	if isRefusal(cause) {
+		mark = repeat.Usually()
+	}
+	c.lock.Object().Svc.Log.ErrorContext(mark, "holdfast: the result of an idempotent call may not be stored; a duplicate may run it again",
+		"name", c.lock.Name(), "cause", cause)
 }

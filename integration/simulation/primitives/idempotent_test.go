@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-go/holdfast/holdfasthttp"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
+	"github.com/holdfast-go/holdfast/rlock"
 )
 
 func TestWaitingDuplicatesGetTheResultAtOnce(t *testing.T) {
@@ -112,14 +113,14 @@ func TestResponseOutlivesThatOfAnotherResourceWithItsKey(t *testing.T) {
 }
 
 func TestResultOfWorkIsReturnedIfRedisDoesNotReplyToItsStoring(t *testing.T) {
-	const notStored = "the result of an idempotent call was not stored"
+	const notStored = "the result of an idempotent call may not be stored"
 	// charge calls Idempotent, and lets Redis stall when the function returns.
-	charge := func(s scene) *holdfast.Client {
+	charge := func(s scene, opts ...rlock.Option) *holdfast.Client {
 		c := s.Connect()
 		result, err := c.Idempotent(s.Ctx, "payment", time.Hour, func(context.Context) ([]byte, error) {
 			cutOff(s, process{c})
 			return []byte("first"), nil
-		})
+		}, opts...)
 		require.NoError(s, err)
 		require.Equal(s, holdfast.Result{Value: []byte("first")}, result)
 		return c
@@ -133,6 +134,25 @@ func TestResultOfWorkIsReturnedIfRedisDoesNotReplyToItsStoring(t *testing.T) {
 		time.AfterFunc(lease/2, func() { s.Link(c).Refuse(false) })
 		require.Equal(s, holdfast.Result{Value: []byte("first"), Replayed: true}, duplicate(s))
 		require.Empty(s, s.logged(notStored))
+	})
+	playWithDefaultLog(t, "Redis returns within a longer lease", 1, func(s scene) {
+		c := charge(s, holdfast.Lease(time.Hour))
+		time.Sleep(3 * lease)
+		s.Link(c).Refuse(false)
+		require.True(s, duplicate(s).Replayed)
+	})
+	playWithDefaultLog(t, "each of several is logged", 1, func(s scene) {
+		c := s.Connect()
+		for range 3 {
+			must(c.Idempotent(s.Ctx, "payment", time.Hour, func(context.Context) ([]byte, error) {
+				cutOff(s, process{c})
+				return nil, nil
+			}))
+			time.Sleep(2 * lease)
+			s.Link(c).Refuse(false)
+			time.Sleep(lease)
+		}
+		require.Len(s, s.logged(notStored), 3)
 	})
 	playWithDefaultLog(t, "the lease expires", 1, func(s scene) {
 		charge(s)

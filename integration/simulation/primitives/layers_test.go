@@ -85,6 +85,23 @@ func TestFailedReleaseIsObservedAndLoggedRarely(t *testing.T) {
 	})
 }
 
+func TestLossIsLoggedIfTheReleaseFindsItAfterTheDeadline(t *testing.T) {
+	play(t, func(s scene) {
+		c := s.client("app")
+		ctx, cancel := context.WithTimeout(s.Ctx, time.Second)
+		defer cancel()
+		require.NoError(s, c.Lock("n").Do(ctx, func(ctx context.Context) error {
+			s.Servers[0].DB().Del("n")
+			s.Link(c).SetRoundTrip(40 * time.Millisecond)
+			deadline, _ := ctx.Deadline()
+			time.Sleep(time.Until(deadline) - bubble.RoundTrip)
+			return nil
+		}))
+		time.Sleep(time.Second)
+		require.Len(s, s.logged("hold lost"), 1)
+	})
+}
+
 func TestFailedReleaseOfACompositeIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	for name, combine := range map[string]func(c *holdfast.Client, a, b holdfast.Locker) holdfast.Locker{

@@ -98,15 +98,20 @@ func (f fixture) load(t *testing.T) {
 	require.NoError(t, db.Close())
 }
 
+// recordedStates is how many states each fixture has, so that none gets lost.
+var recordedStates = []int{24, 26, 31, 39, 43, 43}
+
 // Each file formatN.go has a fixture formatN.txt. The subtests share the program's variables, so none is parallel.
 func TestEveryFormatOpens(t *testing.T) {
 	files, err := filepath.Glob("format*.go")
 	require.NoError(t, err)
 	require.NotEmpty(t, files)
-	for _, file := range files {
+	require.Len(t, recordedStates, len(files))
+	for i, file := range files {
 		format := strings.TrimSuffix(file, ".go")
 		t.Run(format, func(t *testing.T) {
 			f := parseFixture(t, filepath.Join("fixtures", format+".txt"))
+			require.Len(t, f.states, recordedStates[i])
 			for _, name := range f.states {
 				t.Run(name, func(t *testing.T) {
 					s, found := states[name]
