@@ -211,7 +211,7 @@ json_fields() {
     sed -E 's/^"kind":"(.*)"$/\1 (kind in ls --json)/; s/^"(.*)":$/\1 (field in ls --json)/'
   for dir in inspect cmd/holdfast internal/checkup; do
     find "$(tree "$1")/$dir" -maxdepth 1 -name '*.go' ! -name '*_test.go' ! -name 'demo_*' -exec cat {} + | awk -v dir="$dir" '
-      /^(type|func) / { owner = $0; sub(/^(type|func) /, "", owner); gsub(/^\([^ ]* |[*(]|\) .*| .*/, "", owner) }
+      /struct [{]$/ { owner = ($1 == "type") ? $2 : $1 }
       match($0, /json:"[a-zA-Z0-9_]+/) { print substr($0, RSTART + 6, RLENGTH - 6), "(JSON field of", owner, "in", dir ")" }'
   done
 }
