@@ -352,7 +352,7 @@ func cleanLabel(s string) string {
 // Set it in production. go-redis logs separately to stderr; see [RedisLogger].
 //
 // Without this option, the client logs to [slog.Default], but only errors, warnings about your set-up or code, failed
-// releases, and calls that have been blocked for 10 s. It omits repeated records. The manual lists the [three rules] that decide
+// releases, and calls that have been blocked for 10 s. It omits most repeated records. The manual lists the [three rules] that decide
 // which records are logged. WithLogger(slog.New(slog.DiscardHandler)) silences the client.
 //
 // The handler runs on a background goroutine, so it never delays a call, a renewal or the end of a hold. If it

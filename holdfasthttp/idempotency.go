@@ -36,9 +36,9 @@ type IdempotencyConfig struct {
 	// before anything has changed, or after a rollback, such as 423 for a lock that wasn't acquired. 503 is rarely safe:
 	// http.TimeoutHandler, the timeouts of frameworks and failed gRPC calls can cause it after a side effect.
 	Retryable func(status int) bool
-	// Log receives the failures to check a key, at most one per second, every response that Redis refuses to store, and
-	// warnings about this configuration and its use, each once. The default is slog.Default. A response that an outage keeps
-	// from being stored is logged by the client.
+	// Log receives the failures to check a key, at most one per second, every response that was refused by Redis or whose
+	// lock was lost, and warnings about this configuration and its use, each once. The default is slog.Default. If Redis just
+	// doesn't confirm a response, the client keeps trying, and logs a failure itself.
 	Log *slog.Logger
 }
 

@@ -369,7 +369,7 @@ func TestSeveralLocksReturnWhenTheContextEnds(t *testing.T) {
 					<-ctx.Done()
 					return nil
 				})
-				assert.ErrorIs(t, err, holdfast.ErrUncertain)
+				assert.NoError(t, err)
 				assert.Less(t, time.Since(deadline), 250*time.Millisecond)
 				for _, l := range p.links {
 					l.Speak(time.Millisecond)

@@ -145,10 +145,10 @@ func (c call) run(ctx context.Context) (Outcome, error) {
 		return Outcome{Value: value}, err
 	}
 	// Releasing now would let the next call run fn again.
-	own, cause := bytes.Clone(value), err
-	isRetrying = obj.Svc.Tasks.Go(func() { c.retryStore(ctx, own, cause) })
+	own, first := bytes.Clone(value), err
+	isRetrying = obj.Svc.Tasks.Go(func() { c.retryStore(ctx, own, first) })
 	if !isRetrying {
-		c.logUnstored(cause)
+		c.logUnstored(first, first)
 	}
 	if isRefusal(err) {
 		return Outcome{Value: value}, err
@@ -169,9 +169,9 @@ func (c call) store(ctx context.Context, value []byte) error {
 }
 
 // retryStore tries to store the result for one lease, or for longer if the hold has a longer lease. It then releases the lock.
-// err is that of the last attempt.
-func (c call) retryStore(ctx context.Context, value []byte, err error) {
-	svc := c.lock.Object().Svc
+// first is the error of the first attempt.
+func (c call) retryStore(ctx context.Context, value []byte, first error) {
+	svc, err := c.lock.Object().Svc, first
 	end := time.Now().Add(max(svc.Lease, time.Until(c.hold.ExpiresAt())))
 	for task.Sleep(storeBackoff, svc.Tasks.Done()) {
 		err = c.store(ctx, value)
@@ -180,18 +180,18 @@ func (c call) retryStore(ctx context.Context, value []byte, err error) {
 		}
 	}
 	if err != nil {
-		c.logUnstored(err)
+		c.logUnstored(first, err)
 	}
 	svc.ReleaseOrLog(ctx, c.hold)
 }
 
-// logUnstored logs a result that may be missing. Unless its caller has had that error, even a client without a logger shows
+// logUnstored logs a result that may be missing. Unless its caller has had the first error, even a client without a logger shows
 // every such record, because an operator needs each name. An outage causes at most one for each call that was running.
-func (c call) logUnstored(cause error) {
+func (c call) logUnstored(first, last error) {
 	mark := repeat.Admitted()
-	if isRefusal(cause) {
+	if isRefusal(first) {
 		mark = repeat.Usually()
 	}
 	c.lock.Object().Svc.Log.ErrorContext(mark, "holdfast: the result of an idempotent call may not be stored; a duplicate may run it again",
-		"name", c.lock.Name(), "cause", cause)
+		"name", c.lock.Name(), "cause", last)
 }

@@ -99,7 +99,7 @@ func (f fixture) load(t *testing.T) {
 }
 
 // recordedStates is how many states each fixture has, so that none gets lost.
-var recordedStates = []int{24, 26, 31, 39, 43, 43}
+var recordedStates = map[string]int{"format1": 24, "format2": 26, "format3": 31, "format4": 39, "format5": 43, "format6": 43}
 
 // Each file formatN.go has a fixture formatN.txt. The subtests share the program's variables, so none is parallel.
 func TestEveryFormatOpens(t *testing.T) {
@@ -107,11 +107,11 @@ func TestEveryFormatOpens(t *testing.T) {
 	require.NoError(t, err)
 	require.NotEmpty(t, files)
 	require.Len(t, recordedStates, len(files))
-	for i, file := range files {
+	for _, file := range files {
 		format := strings.TrimSuffix(file, ".go")
 		t.Run(format, func(t *testing.T) {
 			f := parseFixture(t, filepath.Join("fixtures", format+".txt"))
-			require.Len(t, f.states, recordedStates[i])
+			require.Len(t, f.states, recordedStates[format])
 			for _, name := range f.states {
 				t.Run(name, func(t *testing.T) {
 					s, found := states[name]
