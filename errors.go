@@ -77,8 +77,9 @@ var ErrUncertain = errs.ErrUncertain
 // temporary.
 var ErrDenied = errs.ErrDenied
 
-// ErrNotReplicated means that too few replicas acknowledged a write in time. See [NotReplicatedError] and
-// [WithReplicas]. Check connected_slaves and lag in the primary's INFO replication, and repair the replica. If you
+// ErrNotReplicated means that fewer replicas than [WithReplicas] requires acknowledged a write in time. See
+// [NotReplicatedError]. Without that option, a silent replica causes [ErrUnavailable].
+// Check connected_slaves and lag in the primary's INFO replication, and repair the replica. If you
 // require fewer replicas instead, a failover can lose a lock.
 //
 // An acquisition that fails with this error is undone. The exception is Allow on a quota or a rate limiter, whose

@@ -269,23 +269,14 @@ func ExampleWithObserver() {
 	// held: 0 <nil>
 }
 
-func ExampleWithClockTokens() {
-	client := exampleClient(holdfast.WithClockTokens())
+func ExampleWithoutReplicas() {
+	// This lock only saves duplicate work, so a second holder after a failover is better than a pause.
+	client := exampleClient(holdfast.WithoutReplicas())
 	defer client.Close()
-	ctx := context.Background()
 
-	lock := client.FencedLock("example:clock-tokens")
-	before, _ := lock.Lock(ctx)
-	if err := before.Unlock(ctx); err != nil {
-		fmt.Println(err)
-	}
-	if _, err := lock.DeleteToken(ctx); err != nil { // as after a restart without persistence
-		fmt.Println(err)
-	}
-	after, _ := lock.Lock(ctx)
-	defer after.Unlock(ctx)
-	fmt.Println(after.Token() > before.Token())
-	// Output: true
+	err := client.Lock("example:thumbnail").Do(context.Background(), func(context.Context) error { return nil })
+	fmt.Println(err)
+	// Output: <nil>
 }
 
 func ExampleWithTokenTTL() {

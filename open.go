@@ -3,7 +3,6 @@ package holdfast
 import (
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast-go/holdfast/internal/checkup"
 	"github.com/holdfast-go/holdfast/internal/dial"
 	"github.com/holdfast-go/holdfast/internal/timeouts"
 )
@@ -52,7 +51,7 @@ func Open(url string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	sentinels, err := dial.SentinelOptions(u)
+	sentinels, err := dial.SentinelsOf(u)
 	if err != nil {
 		return nil, err
 	}
@@ -60,11 +59,11 @@ func Open(url string, opts ...Option) (*Client, error) {
 	if err := set.checkReplicas(); err != nil {
 		return nil, err
 	}
-	rdb, err := dial.NewClient(url, dial.Defaults{DialTimeout: set.svc.CommandTimeout, Timeouts: set.timeouts, Name: set.label, Private: true})
+	rdb, err := dial.NewClient(url, dial.Defaults{DialTimeout: set.svc.CommandTimeout, Timeouts: set.timeouts, Name: set.label, Private: true, Sentinels: sentinels})
 	if err != nil {
 		return nil, err
 	}
-	c := newClient(rdb, rdb, checkup.Sentinels{Master: u.Options.MasterName, Options: func() []redis.Options { return sentinels }}, u.LongDelays, set)
+	c := newClient(rdb, rdb, sentinels, u.LongDelays, set)
 	c.server = dial.DescribeURL(u)
 	return c, nil
 }

@@ -65,6 +65,7 @@ func parseOptions(opts []Option) (settings, error) {
 			CommandTimeout: 3 * time.Second,
 			MapName:        func(name string) string { return name },
 		},
+		replicas:  transport.Replicas{Mode: transport.KnownReplicas},
 		batch:     100,
 		shedAbove: throttle.DefaultRate,
 		poll:      5 * time.Second,
@@ -159,9 +160,21 @@ func WithPubSubIdleTimeout(d time.Duration) Option {
 	return validOption(func(s *settings) { s.idle = min(d, lease.Max) })
 }
 
+// WithoutReplicas makes the client wait for no replica. A failover can then give a lock two holders, and lose permits,
+// results and the records of jobs. In return, a grant saves a round trip to the replicas, and doesn't pause when one fails.
+//
+// By default, a grant or renewal counts only when every replica that keeps up has acknowledged it; see [failovers]. If both
+// WithoutReplicas and [WithReplicas] are given, the last one applies.
+//
+// [failovers]: https://github.com/holdfast-go/holdfast/blob/main/docs/reliability.md#failovers-and-replicas
+func WithoutReplicas() Option {
+	return validOption(func(s *settings) { s.replicas, s.givenReplicaTimeout = transport.Replicas{}, 0 })
+}
+
 // WithReplicas makes an acquisition or renewal succeed only after n replicas acknowledge it. The client uses the Redis
-// command WAIT with n and timeout. By default the client waits for no replica, whereas Redisson requires one. If n
-// covers every replica that can be promoted, a lock survives a failover, except [during a slot migration].
+// command WAIT with n and timeout. Unlike the default, it never gives up on a silent replica, never waits for more than n,
+// and also covers rate limiters and quotas. Use it if two holders are worse than an outage, or to leave out a far replica.
+// If n covers every replica that can be promoted, a lock survives a failover, except [during a slot migration].
 //
 // An acquisition with too few acknowledgments is undone, except for the Allow of a quota or a rate limiter. The call
 // returns a [NotReplicatedError] at once, even if it is a blocking call. A renewal is retried until the lease expires.
@@ -174,35 +187,15 @@ func WithPubSubIdleTimeout(d time.Duration) Option {
 // [during a slot migration]: https://github.com/holdfast-go/holdfast/blob/main/docs/reliability.md#a-failover-during-a-migration
 func WithReplicas(n int, timeout time.Duration) Option {
 	if n < 1 {
-		return invalidOption("WithReplicas(%d, %v): at least one replica is required; omit the option to wait for none", n, timeout)
+		return invalidOption("WithReplicas(%d, %v): at least one replica is required; use WithoutReplicas to wait for none", n, timeout)
 	}
 	if timeout <= 0 {
 		return invalidOption("WithReplicas(%d, %v): the timeout must be positive, or Redis would wait forever", n, timeout)
 	}
 	return validOption(func(s *settings) {
-		s.replicas = transport.Replicas{N: n, Timeout: lease.Round(timeout)}
+		s.replicas = transport.Replicas{Mode: transport.FixedReplicas, N: n, Timeout: lease.Round(timeout)}
 		s.givenReplicaTimeout = timeout
 	})
-}
-
-// WithClockTokens makes the fencing tokens of fenced locks and elections keep growing when Redis loses data, without a
-// call of FencedLock.RaiseToken. Each token is the server's time in microseconds, or the previous token plus one if
-// that is larger. By default tokens count from 1, and repeat after a restart or failover that loses the counter.
-//
-// Two conditions apply:
-//
-//   - Every client that uses the name must set this option or [WithTokenTTL]. Other clients, including Redisson, only
-//     increment the counter. If such a client is the first to acquire the lock after a data loss, it continues from an
-//     old value or from 1.
-//   - The clock skew between the servers must be less than the duration of the failover or restart.
-//
-// Tokens have 16 digits, so store them in 64 bits. They stay that large if the option is removed,
-// and reach the limit of 2^52 - 1 in the year 2112. An ACL user needs the SET command.
-//
-// Check every column and variable that stores a token before you set the option. A JSON number can hold a token without
-// losing precision.
-func WithClockTokens() Option {
-	return validOption(func(s *settings) { s.svc.ClockTokens = true })
 }
 
 // WithStringLocks lets the client share lock names with redsync, or with code that uses SET NX, during a rollout.
@@ -221,14 +214,12 @@ func WithStringLocks() Option {
 
 // WithTokenTTL makes the keys of a fenced lock, an election or a group's shard expire once that lock, election or shard
 // has had no holder for d. By default they never expire. d must be at least 1 s, and should be longer than it takes to
-// deploy the option to all processes. An ACL user needs the SET command.
+// deploy the option to all processes.
 //
-// The option implies [WithClockTokens], so tokens keep growing after their key has expired. Besides the conditions of
-// that option, two more apply:
+// Tokens keep growing after their key has expired, because they come from the server's clock. Two conditions apply:
 //
-//   - The server's clock never goes back by more than d, not even in a failover.
-//   - Every client that acquires the name has this option or WithClockTokens. Any other client, including Redisson,
-//     starts again from 1. So upgrade all of them first, and keep WithClockTokens if you remove this option.
+//   - That clock never goes back by more than d, not even in a failover.
+//   - Redisson doesn't acquire the name, because it would start again from 1.
 //
 // An existing key gets its expiry at the next acquisition. An acquisition by a client without the option removes the
 // expiry. The key can expire during a hold if a client without the option resumes that hold, or if a FencedLock
@@ -239,7 +230,7 @@ func WithTokenTTL(d time.Duration) Option {
 	if d < time.Second {
 		return invalidOption("WithTokenTTL(%v): the TTL must be at least 1s, and more than the server's clock can go back; omit the option to keep tokens forever", d)
 	}
-	return validOption(func(s *settings) { s.svc.ClockTokens, s.svc.TokenTTL, s.givenTokenTTL = true, lease.Round(d), d })
+	return validOption(func(s *settings) { s.svc.TokenTTL, s.givenTokenTTL = lease.Round(d), d })
 }
 
 func (s *settings) timeoutOptions() timeouts.Options {

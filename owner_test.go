@@ -137,7 +137,9 @@ func TestHoldOfFindsEachMemberThroughOtherLayers(t *testing.T) {
 	t.Parallel()
 	c := clienttest.Connect(t, holdfast.WithPrefix("shop:"))
 	a, b := c.FencedLock("a"), c.FencedLock("b")
-	require.NoError(t, b.RaiseToken(t.Context(), 100))
+	const future = 4e15 // a later time than the server's
+	require.NoError(t, a.RaiseToken(t.Context(), future))
+	require.NoError(t, b.RaiseToken(t.Context(), future+100))
 	var inside context.Context
 	require.NoError(t, c.MultiLock(b, rlock.Quorum(c.FencedLock("q")), a).Do(t.Context(), func(ctx context.Context) error {
 		return c.ExpirableSemaphore("pool").WithLimit(1).Do(holdfast.WithInnerOwner(ctx), func(ctx context.Context) error {
@@ -145,7 +147,7 @@ func TestHoldOfFindsEachMemberThroughOtherLayers(t *testing.T) {
 			return nil
 		})
 	}))
-	for name, token := range map[string]int64{"a": 1, "b": 101, "q": 0} { // they have ended, and a quorum has no token
+	for name, token := range map[string]int64{"a": future + 1, "b": future + 101, "q": 0} { // they have ended, and a quorum has no token
 		h, ok := holdfast.HoldOf(inside, name)
 		require.True(t, ok, name)
 		require.Equal(t, name, h.Name())

@@ -137,10 +137,12 @@ func TestGuardWithAnyLock(t *testing.T) {
 		require.Equal(t, t.Name(), h.Name())
 		return h.Token(), h.Extend(ctx, time.Minute)
 	})
-	for want := range int64(2) {
+	var last int64
+	for range 2 {
 		token, err := g(t.Context(), t.Name())
 		require.NoError(t, err)
-		require.Equal(t, want+1, token)
+		require.Greater(t, token, last)
+		last = token
 	}
 }
 

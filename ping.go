@@ -65,7 +65,8 @@ func (c *Client) Ping(ctx context.Context) error {
 //     subscription that announces failovers.
 //   - eviction: full memory, and whether locks can be evicted.
 //   - persistence: whether the append-only file is on, and synced to disk.
-//   - replicas: whether enough replicas acknowledge a write, and whether locks wait for them.
+//   - replicas: whether locks wait for the replicas, whether one is silent or far away, and whether the user has the
+//     permissions for that.
 //   - pubsub: whether a test message arrives.
 //   - round-trip: how long a reply takes. The check warns if replies take more than a thirtieth of the command timeout,
 //     or more than 300 ms. It fails if a reply takes so long that the client counts Redis as unavailable. That limit

@@ -146,7 +146,7 @@ func TestPingWaitsForReplicas(t *testing.T) {
 
 	s.StartReplica(t)
 	require.NoError(t, clienttest.New(t, s.Client(t, clienttest.NoTimeouts), holdfast.WithReplicas(1, redistest.Hang/2)).Ping(t.Context()))
-	require.Equal(t, holdfast.CheckWarning, diagnose(t, clienttest.New(t, s.Client(t)))["replicas"].Status)
+	require.Equal(t, holdfast.CheckWarning, diagnose(t, clienttest.New(t, s.Client(t), holdfast.WithoutReplicas()))["replicas"].Status)
 }
 
 func TestPingChecksEveryPrimary(t *testing.T) {
@@ -245,7 +245,7 @@ func TestDiagnoseSaysWhatACrashCanLose(t *testing.T) {
 		status  holdfast.CheckStatus
 		detail  string
 	}{
-		{[]any{"config", "set", "appendfsync", "no"}, holdfast.CheckWarning, "can lose the held locks, fencing tokens and permit counts"},
+		{[]any{"config", "set", "appendfsync", "no"}, holdfast.CheckWarning, "can lose the held locks and permit counts"},
 		{[]any{"config", "set", "appendfsync", "everysec"}, holdfast.CheckOK, "of the last 2 s"},
 		{[]any{"config", "set", "appendfsync", "always"}, holdfast.CheckOK, "every write is flushed"},
 		{[]any{"config", "set", "no-appendfsync-on-rewrite", "yes"}, holdfast.CheckWarning, "suspends fsync"},
@@ -362,15 +362,13 @@ func testRefusedSubscription(t *testing.T, given ...string) {
 	require.NoError(t, admin.ACLSetUser(t.Context(), "watcher", append(given, "on", ">pa55word", "+sentinel")...).Err())
 	url := fmt.Sprintf("redis+sentinel://%s,127.0.0.1:%d?master=%s&sentinel_username=watcher&sentinel_password=pa55word",
 		sentinel.SentinelAddr(), redistest.ReservePort(t), sentinel.MasterName())
-	var log redistest.Diary
-	client := clienttest.Open(t, url, holdfast.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+	require.Equal(t, holdfast.CheckWarning, diagnose(t, clienttest.Open(t, url))["rights"].Status, "it follows a failover anyway")
 
-	require.NoError(t, client.Ping(t.Context()))
-	redistest.Eventually(t, func() bool { return strings.Contains(log.String(), "ACL SETUSER watcher") }, "Ping logs the refusal")
+	client := clienttest.Open(t, url, holdfast.WithoutReplicas())
 	check := diagnose(t, client)["rights"]
 	require.Equal(t, holdfast.CheckFailed, check.Status)
 	require.ErrorIs(t, check.Err, holdfast.ErrDenied)
-	require.NotContains(t, check.Err.Error()+log.String(), "pa55word")
+	require.NotContains(t, check.Err.Error(), "pa55word")
 
 	require.Contains(t, check.Advice, "append those rules to the user's line in its configuration or aclfile")
 	rules := regexp.MustCompile(`ACL SETUSER watcher ([^,]*),`).FindStringSubmatch(check.Advice)

@@ -13,10 +13,10 @@
 //   - Call Claim before you read what you will write. Otherwise a delayed write of the old holder can land in between.
 //   - All tokens for one row or value come from the same FencedLock. Other holds have the token 0, which is
 //     holdfast.ErrInvalid. Under a multi lock, get each member's token from holdfast.HoldOf.
-//   - Tokens never decrease. Give every client holdfast.WithClockTokens. Otherwise, after Redis has lost data, call
-//     FencedLock.RaiseToken with the largest token that the resource has seen before the lock is used again.
+//   - A token has 16 digits, so its column needs 64 bits.
+//   - Tokens never decrease. They come from the server's clock, so that holds even if Redis loses data. But if Redisson
+//     shares the lock, call FencedLock.RaiseToken after a loss, with the largest token that the resource has seen.
 //
-// A failover can make Redis issue a token twice. WithClockTokens prevents that, and so does holdfast.WithReplicas for
-// all replicas. [Table.By] and [Values.By] reject the same token from another holder, which helps only if a single
-// acquisition was lost. Don't combine By with Detach: a resumed hold keeps its token under a new owner.
+// Redisson can also be issued the same token twice in a failover. [Table.By] and [Values.By] reject the same token from
+// another holder. Don't combine By with Detach: a resumed hold keeps its token under a new owner.
 package fence

@@ -32,10 +32,10 @@ func ExampleTable() {
 
 	fmt.Println(accounts.Update(ctx, db, next.Token(), 42, fence.Set("balance", 150)))
 	err := accounts.Update(ctx, db, late.Token(), 42, fence.Set("balance", 90))
-	fmt.Println(errors.Is(err, fence.ErrStale), err)
+	fmt.Println(errors.Is(err, fence.ErrStale))
 	// Output:
 	// <nil>
-	// true fence: a newer holder was here: token 1, but 2 was seen: nothing was written
+	// true
 }
 
 // Claim a row before reading it, so that no earlier holder can change it between the read and the write.

@@ -77,6 +77,10 @@ func (c *clock) handle(srv *server.Server, peer *server.Peer, cmd string, args [
 	if conn.dispatching {
 		return false
 	}
+	if cmd == "INFO" && len(args) == 1 && strings.EqualFold(args[0], "replication") { // miniredis lacks that section
+		peer.WriteBulk("# Replication\r\nrole:master\r\nconnected_slaves:0\r\n")
+		return true
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.tickLocked()

@@ -6,15 +6,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/holdfasttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 )
 
 // The in-memory server has its own Lua interpreter, which must keep 16-digit tokens exact too.
-func TestClockTokensInMemory(t *testing.T) {
+func TestTokensAreExactInMemory(t *testing.T) {
 	ctx := t.Context()
-	lock := holdfasttest.New(t, clienttest.Options(holdfast.WithClockTokens())...).FencedLock("n")
+	lock := holdfasttest.New(t, clienttest.Options()...).FencedLock("n")
 	for _, least := range []int64{1e15, 1<<52 - 3} {
 		h, err := lock.Lock(ctx)
 		require.NoError(t, err)

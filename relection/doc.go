@@ -13,7 +13,6 @@
 //
 // A term lasts until its function returns, unless the lease is lost first. A function that ignores its context can
 // therefore write after its term. If that is harmful, make the resource check [Term.Token]; see the fence module.
-// Use holdfast.WithClockTokens so that tokens keep growing when Redis loses data.
 //
 // A leader that steps down is replaced immediately. A leader that dies is replaced when its lease expires
 // (holdfast.WithLease, 30 s by default).

@@ -140,8 +140,10 @@ func TestWatchReportsLeaderAfterDataLoss(t *testing.T) {
 	done, next := errors.New("done"), watch(t, watched)
 	lead := func(label, value string) {
 		t.Helper()
+		const future = 4e15 // a token that is ahead of the clock can repeat
+		require.NoError(t, clienttest.Connect(t).FencedLock(t.Name()).RaiseToken(t.Context(), future))
 		require.ErrorIs(t, clienttest.Connect(t, holdfast.WithLabel(label)).Election(t.Name()).Run(t.Context(), func(ctx context.Context, term relection.Term) error {
-			require.EqualValues(t, 1, term.Token())
+			require.EqualValues(t, future+1, term.Token())
 			require.NoError(t, term.Proclaim(ctx, value))
 			redistest.Eventually(t, func() bool { return next() == label+" "+value }, "it is reported")
 			return done

@@ -39,12 +39,12 @@ func ExampleTerm() {
 	defer client.Close()
 	enough := errors.New("enough")
 	err := client.Election("relection-example-term").Run(context.Background(), func(ctx context.Context, t relection.Term) error {
-		fmt.Println("a resource refuses tokens below", t.Token())
+		fmt.Println("the term has a token:", t.Token() > 0) // pass it to the resource with each write
 		return enough
 	})
 	fmt.Println(err)
 	// Output:
-	// a resource refuses tokens below 1
+	// the term has a token: true
 	// enough
 }
 

@@ -21,9 +21,8 @@ type term struct {
 	values     atomic.Int64   // number of calls of Proclaim
 }
 
-// Token returns the fencing token of the term. It is larger than the tokens of all earlier terms as
-// long as Redis keeps its data. After a restart or failover that loses data, tokens can repeat unless
-// every candidate uses holdfast.WithClockTokens or holdfast.WithTokenTTL.
+// Token returns the fencing token of the term. It is larger than the tokens of all earlier terms, also after Redis has
+// lost data. It has 16 digits; see rlock.FencedLock.
 func (t Term) Token() int64 { return t.hold.Token() }
 
 // maxValue limits the size of a value in bytes, because watchers read up to 50 of them at once.

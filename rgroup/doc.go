@@ -9,7 +9,7 @@
 // Each shard is an election named <group>:shard:<shard>, whose lock is released only after the function has returned.
 // So a shard never runs with two uncanceled contexts, and a function that ignores its context keeps its shard from
 // moving. If Redis loses its data, a shard can run twice until its holder's next renewal. Where that does harm, check
-// [Shard.Token] at each write, and set holdfast.WithClockTokens.
+// [Shard.Token] at each write.
 //
 // # Assignment
 //

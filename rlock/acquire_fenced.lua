@@ -3,13 +3,12 @@
 -- KEYS[1]  lock    see lib_holder.lua
 -- KEYS[2]  token   integer: the last token issued; absent if there is none, or if it has expired
 -- ARGV[1]  holder, ARGV[2] deadline, ARGV[3] lease, ARGV[4] count: see acquire.lua
--- ARGV[5]  source  'clock': the token is at least the server time in microseconds; 'counter': it is a counter;
---                  integer > 0: like 'clock', and KEYS[2] expires that many ms after the lock; see token_ttl
+-- ARGV[5]  keep    KEYS[2] expires that many ms after the lock, see token_ttl; 0: never
 -- ARGV[6]  held    '1': the client holds the lock under this holder ID, and wants another token, for a
 --                  re-entry or for its next caller
 -- ARGV[7 and 8]    for the queue of clients, see queue.lua; absent if no caller waits
 --
--- Returns  {1, now, ttl, token}  acquired; token is larger than all earlier ones
+-- Returns  {1, now, ttl, token}  acquired; token is larger than all earlier ones, and at least the server time in microseconds
 --          {0, now}              held is set, but the lock has been lost; nothing was written
 --          {2 to 5, …}           see acquire.lua
 --          {6, now}              KEYS[2] holds no token that can be incremented, or the clock is past the
@@ -20,8 +19,7 @@ local lock, holder, count = KEYS[1], ARGV[1], ARGV[4]
 
 local now = clock()
 local last = last_token(KEYS[2])
-local by_clock, keep = ARGV[5] ~= 'counter', tonumber(ARGV[5])
-if last and by_clock then
+if last then
   local time = redis.call('TIME')
   last = math.max(last, time[1] * 1000000 + time[2] - 1)
 end
@@ -62,17 +60,9 @@ end
 if queue then
   queue:settle(0, nil, 1) -- this client has taken the lock, and leaves the queue
 end
-if not by_clock then
-  -- INCR would keep an expiry, which this client doesn't extend. Only a token from the clock has one. pcall: an
-  -- election may lack the permission.
-  if last > 1e15 and redis.call('PTTL', KEYS[2]) >= 0 then
-    redis.pcall('SET', KEYS[2], string.format('%.0f', last))
-  end
-  return { 1, now, ttl, redis.call('INCR', KEYS[2]) } -- acquired
-end
 local token = string.format('%.0f', last + 1) -- Lua's own conversion keeps only 14 digits
-if keep then
-  redis.call('SET', KEYS[2], token, 'PX', token_ttl(last + 1, ttl, keep))
+if ARGV[5] ~= '0' then
+  redis.call('SET', KEYS[2], token, 'PX', token_ttl(last + 1, ttl, tonumber(ARGV[5])))
 else
   redis.call('SET', KEYS[2], token)
 end

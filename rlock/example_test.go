@@ -112,7 +112,7 @@ func ExampleFencedLock_RaiseToken() {
 	ctx := context.Background()
 
 	lock := client.FencedLock("rlock-example:restored")
-	const seen = 40 // SELECT max(last_fence) FROM …
+	const seen = 4_000_000_000_000_000 // SELECT max(last_fence) FROM …; the server's clock was far ahead
 	fmt.Println(lock.RaiseToken(ctx, seen))
 	hold, _ := lock.Lock(ctx)
 	fmt.Println(hold.Token())
@@ -120,7 +120,7 @@ func ExampleFencedLock_RaiseToken() {
 	fmt.Println(lock.DeleteToken(ctx)) // the name is retired
 	// Output:
 	// <nil>
-	// 41
+	// 4000000000000001
 	// <nil>
 	// true <nil>
 }

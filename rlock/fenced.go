@@ -2,6 +2,7 @@ package rlock
 
 import (
 	"context"
+	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/keys"
@@ -16,10 +17,13 @@ import (
 // If one of the existing holds has a token, a re-entry gets that same token. A FencedLock and another kind of lock with
 // the same name exclude each other, but the holds of the other kind have no token.
 //
-// The last token is in a key that never expires, unless the client has holdfast.WithTokenTTL. By default, the tokens
-// start again at 1 if Redis loses that key. To keep them growing, use holdfast.WithClockTokens, which WithTokenTTL
-// implies. Otherwise call [FencedLock.RaiseToken] after the loss, before the lock is used again. Once the token
-// 2^52 - 1 has been issued, Lock and TryLock return ErrInvalid.
+// A token is the server's time in microseconds, or the previous token plus one if that is larger. It has 16 digits, so
+// store it in 64 bits; a JSON number holds it exactly. Tokens therefore keep growing when Redis loses data, if the clocks
+// of the servers differ by less than the duration of the failover or restart. Redisson only increments the last token,
+// so if it shares the name, call [FencedLock.RaiseToken] after a loss.
+//
+// The last token is in a key that never expires, unless the client has holdfast.WithTokenTTL. Once the token 2^52 - 1
+// has been issued, Lock and TryLock return ErrInvalid. The clock reaches that token in the year 2112.
 type FencedLock struct{ single }
 
 // FencedLock creates a FencedLock.
@@ -32,33 +36,23 @@ var fencedKind = func() *lock.Kind {
 	k := *plainKind
 	k.ID = "fenced"
 	k.TokenKey = tokenKey
-	k.Acquire = acquireFenced("counter")
+	k.Acquire = acquireFenced(0)
 	return &k
 }()
 
-// clockFencedKind is fencedKind for a client with holdfast.WithClockTokens.
-var clockFencedKind = func() *lock.Kind {
-	k := *fencedKind
-	k.Acquire = acquireFenced("clock")
-	return &k
-}()
-
-// acquireFenced returns the acquire of a fenced lock whose tokens have the given source; see acquire_fenced.lua.
-func acquireFenced(source any) func(lock.Args) script.Call {
+// acquireFenced returns the acquire of a fenced lock whose token key outlives the lock by keep, or forever if keep is 0.
+func acquireFenced(keep time.Duration) func(lock.Args) script.Call {
 	return func(a lock.Args) script.Call {
 		return script.NewCall(acquireFencedScript, []string{a.Key, tokenKey(a.Key)},
-			a.Clients.Append(a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes, source, a.CurrentHolderID != "")...)
+			a.Clients.Append(a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes, keep.Milliseconds(), a.CurrentHolderID != "")...)
 	}
 }
 
 // FencedKind returns the kind of fenced lock that a client's options select. The parameter changes is the label of an
 // election's private key, which expires with the token. For a FencedLock, changes is empty.
 func (f Factory) FencedKind(changes string) *lock.Kind {
-	switch {
-	case f.Services.TokenTTL > 0:
+	if f.Services.TokenTTL > 0 {
 		return tokenExpiry{f.Services.TokenTTL, changes}.kind()
-	case f.Services.ClockTokens:
-		return clockFencedKind
 	}
 	return fencedKind
 }
@@ -84,8 +78,8 @@ func (l *FencedLock) CurrentToken(ctx context.Context) (int64, error) {
 
 // RaiseToken makes all future tokens larger than n. It never lowers the current token.
 //
-// Call it after Redis has lost data and before the lock is used again. Pass at least the largest token
-// that any protected resource has seen. Clients that use holdfast.WithClockTokens don't need it.
+// Call it if a resource has seen a larger token than Redis will issue: after a data loss if Redisson shares the name, or
+// after the server's clock was wrong. Pass at least the largest token that any protected resource has seen.
 //
 // Errors:
 //   - ErrInvalid if n is negative or above 2^52 - 2, or if the token key holds another kind of value.
@@ -104,8 +98,8 @@ func (l *FencedLock) RaiseToken(ctx context.Context, n int64) error {
 // DeleteToken deletes the token key, which stays in Redis forever without holdfast.WithTokenTTL. It
 // reports whether the key existed.
 //
-// Call it only when both the name and the resources that it protected are retired. The next token for
-// the name would be 1 again, or the current time with holdfast.WithClockTokens.
+// Call it when the name is retired. If the name is used again, its next token is the server's time, but Redisson starts
+// again from 1.
 //
 // Errors:
 //   - ErrNotAcquired if the lock is held. The error is a *NotAcquiredError.

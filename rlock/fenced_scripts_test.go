@@ -1,10 +1,12 @@
 package rlock
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/internal/lock"
@@ -23,13 +25,22 @@ func deleteToken(s lock.Args) script.Call {
 	return script.NewCall(deleteTokenScript, []string{s.Key, tokenKey(s.Key)}, s.Deadline)
 }
 
-// newFencedBench returns a test bench whose state includes the last token.
+// future is a token that is ahead of the server's clock, so the tokens after it count up.
+const future int64 = 4e15
+
+// newFencedBench returns a test bench whose state includes the last token, as its distance from future.
 func newFencedBench(t *testing.T) *scripttest.Scripts {
 	b := newBench(t)
+	require.NoError(t, b.Redis.Set(t.Context(), tokenKey(b.Key), future, 0).Err())
 	look := b.Look
 	b.Look = func() string {
 		require.LessOrEqual(t, b.Redis.PTTL(t.Context(), tokenKey(b.Key)).Val(), time.Duration(0), "a token doesn't expire")
-		return look() + " | " + b.Redis.Get(t.Context(), tokenKey(b.Key)).Val()
+		token, err := b.Redis.Get(t.Context(), tokenKey(b.Key)).Int64()
+		if errors.Is(err, redis.Nil) {
+			return look() + " | "
+		}
+		require.NoError(t, err)
+		return fmt.Sprint(look(), " | ", token-future)
 	}
 	return b
 }
@@ -45,8 +56,8 @@ func TestDelayedFencedScriptsKeepTheHolder(t *testing.T) {
 	b.Takes("b finds it busy", k.Acquire, as("b:y:1", 1, m120), taken, taken, "a:x:1#2=1h0m0s | 1")
 	b.Takes("a acquires with a new ID", k.Acquire, as("a:x:2", 1, m90), done, done, "a:x:2#1=1h30m0s | 2")
 	b.Does("a releases", k.Release, as("a:x:2", 0, 0), done, gone, "free | 2")
-	b.Does("the token is raised", raiseToken(100), lock.Args{}, done, done, "free | 100")
-	b.Does("it never decreases", raiseToken(50), lock.Args{}, done, done, "free | 100")
+	b.Does("the token is raised", raiseToken(future+100), lock.Args{}, done, done, "free | 100")
+	b.Does("it never decreases", raiseToken(future+50), lock.Args{}, done, done, "free | 100")
 	b.Takes("b acquires", k.Acquire, as("b:y:2", 1, m30), done, done, "b:y:2#1=30m0s | 101")
 	b.Does("b is forced out", k.ForceRelease, force("b:y:2"), done, gone, "free | 101")
 }
@@ -54,13 +65,13 @@ func TestDelayedFencedScriptsKeepTheHolder(t *testing.T) {
 func TestDeleteTokenRequiresAFreeLock(t *testing.T) {
 	t.Parallel()
 	b := newFencedBench(t)
-	require.EqualValues(t, scripttest.Gone, b.Run(deleteToken, lock.Args{}, m60)[0])
 	b.Run(fencedKind.Acquire, as("a:x:1", 1, m30), m60)
 	require.EqualValues(t, scripttest.Taken, b.Run(deleteToken, lock.Args{}, m60)[0])
 	require.Equal(t, "a:x:1#1=30m0s | 1", b.Look())
 	b.Run(fencedKind.Release, as("a:x:1", 0, 0), m60)
 	require.EqualValues(t, scripttest.Done, b.Run(deleteToken, lock.Args{}, m60)[0])
 	require.Equal(t, "free | ", b.Look())
+	require.EqualValues(t, scripttest.Gone, b.Run(deleteToken, lock.Args{}, m60)[0])
 }
 
 // The reply contains the token, which is larger than all earlier tokens of any holder.

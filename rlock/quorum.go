@@ -23,9 +23,8 @@ import (
 // connected to a different server.
 //
 // Use a quorum if a failover must not lose a lock, and work must also go on while a server is down. A primary with a
-// replica keeps working too, but its failover can lose a lock. holdfast.WithReplicas prevents that loss, but
-// acquisitions then fail while a required replica is down. If work that is done twice only wastes time, a plain [Lock]
-// is enough.
+// replica does that too, except in a few cases that docs/reliability.md lists, and after a pause for its failover. Usually a plain
+// [Lock] is enough.
 //
 // The safety of Redlock is disputed. Martin Kleppmann ([How to do distributed locking]) objects that it assumes bounded
 // network delays and process pauses, and clocks that don't jump, and that it has no fencing token. Salvatore Sanfilippo

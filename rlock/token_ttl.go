@@ -24,7 +24,7 @@ func (x tokenExpiry) kind() *lock.Kind {
 	shared, ok := expiringKinds.Load(x)
 	if !ok {
 		k := *fencedKind
-		k.Acquire = acquireFenced(x.keep.Milliseconds())
+		k.Acquire = acquireFenced(x.keep)
 		k.Update = x.after(k.Update, updateWithTokenScript)
 		k.Release = x.after(k.Release, releaseWithTokenScript)
 		k.ForceRelease = x.after(k.ForceRelease, forceWithTokenScript)

@@ -61,7 +61,9 @@ func (q *Quota) Allow(ctx context.Context, costs ...Amount) (Decision, error) {
 	}
 	finish := q.obj.Svc.BeginAcquire(q.subject(ctx))
 	d, err := q.decide(amounts, "charge", func(call script.Call) (script.Reply, error) {
-		call = call.Replicated(isCharged)
+		if q.obj.Svc.Runner.RequiresReplicas {
+			call = call.Replicated(isCharged)
+		}
 		call.Charges, call.IsNew = true, true
 		return q.obj.Send(ctx, opAcquire, call)
 	})

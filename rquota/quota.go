@@ -105,7 +105,7 @@ func (q *Quota) Reset(ctx context.Context) error {
 // withOperations returns a copy of the object that runs numbered operations. Allow, the usual call, needs none.
 func (q *Quota) withOperations() *object.Object {
 	obj := *q.obj
-	obj.SetOperations(quotaScript, badValueText)
+	obj.SetRateOperations(quotaScript, badValueText)
 	return &obj
 }
 

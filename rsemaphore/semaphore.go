@@ -229,7 +229,7 @@ func (s *Semaphore) Available(ctx context.Context) (int64, error) {
 // that negative number, and resets the number in Redis to 0.
 //
 // It returns the errors of TrySetPermits. After ErrUncertain the permits may have been acquired. If the error also
-// matches ErrNotReplicated, or if Redis has denied the WAIT command that holdfast.WithReplicas needs, the permits are
+// matches ErrNotReplicated, or if Redis has denied the command WAIT, the permits are
 // released in the background.
 //
 // Redisson: drainPermits.

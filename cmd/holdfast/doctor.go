@@ -14,9 +14,10 @@ import (
 const replicaTimeout = time.Second
 
 type doctorCmd struct {
-	Replicas int  `placeholder:"N" help:"Require N replicas of each primary to acknowledge a write within 1s, as WithReplicas does."`
-	Strict   bool `help:"Exit with code 1 after a warning, too."`
-	JSON     bool `name:"json" help:"Print one JSON object."`
+	Replicas        int  `placeholder:"N" xor:"replicas" help:"Require N replicas of each primary to acknowledge a write within 1s, as WithReplicas does."`
+	WithoutReplicas bool `xor:"replicas" help:"Check a client that waits for no replica, as WithoutReplicas does."`
+	Strict          bool `help:"Exit with code 1 after a warning, too."`
+	JSON            bool `name:"json" help:"Print one JSON object."`
 }
 
 // Help returns the text that kong prints below the summary.
@@ -30,7 +31,7 @@ Exit codes: 0 if locks will work, even with warnings; 64 for a usage error; 69 i
 Examples:
 
   holdfast doctor
-  holdfast doctor --prefix app: --replicas 1
+  holdfast doctor --prefix app:
   holdfast doctor --json | jq '.checks[] | select(.status != "ok")'`
 }
 
@@ -48,6 +49,8 @@ func (c *doctorCmd) Run(p *program) error {
 		return usage("--replicas must not be negative")
 	case c.Replicas > 0:
 		opts = append(opts, holdfast.WithReplicas(c.Replicas, replicaTimeout))
+	case c.WithoutReplicas:
+		opts = append(opts, holdfast.WithoutReplicas())
 	}
 	p.diagnoses = true
 	return p.withClient(func(s *session) error {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 
@@ -75,4 +76,19 @@ func TestCommandsSayThatRedisIsSlow(t *testing.T) {
 	code, _, stderr := inProcess(nil, "waits", "--redis", "redis://"+proxy.Addr()+unhurried)
 	require.Zero(t, code, stderr)
 	require.Contains(t, stderr, "Redis is slow: a reply takes")
+}
+
+// The user may not run WAIT, so only a client that waits for no replica gets a lock.
+func TestFlagWithoutReplicas(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	srv := redistest.Start(t)
+	srv.StartReplica(t)
+	require.NoError(t, srv.Client(t).Do(t.Context(), "acl", "setuser", "default", "-wait").Err())
+	for command, args := range map[string][]string{"doctor": nil, "run": {"n", "--", "true"}} {
+		for want, flags := range map[int][]string{exitDenied: nil, 0: {"--without-replicas"}} {
+			code, stdout, stderr := inProcess(nil, slices.Concat([]string{"--redis", srv.URL() + unhurried, command}, flags, args)...)
+			require.Equal(t, want, code, stdout+stderr)
+		}
+	}
 }

@@ -91,7 +91,7 @@ func TestRequestWhoseWaitEndsGets503AndCanBeRetried(t *testing.T) {
 func TestFailureAfterTheModelHasAnsweredIsNotRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPod(t, holdfasttest.NewServer(t))
-		const laterToken = 100
+		const laterToken = 4e15
 		require.NoError(t, p.notes.Set(t.Context(), "db:note:7", laterToken, []byte("Get well"), keepNotes))
 		require.Equal(t, http.StatusInternalServerError, send(t, p, "POST", "/notes/7").Code)
 		require.Equal(t, "true", send(t, p, "POST", "/notes/7").Header().Get("Idempotent-Replayed"))

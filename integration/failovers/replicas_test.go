@@ -25,10 +25,8 @@ const ackTime = 300 * time.Millisecond
 type promotion struct {
 	// lag: the link to that replica stops shortly before.
 	lag bool
-	// confirm is the n of WithReplicas; 0: without.
+	// confirm is the n of WithReplicas; 0: WithoutReplicas.
 	confirm int
-	// clockTokens: both clients use WithClockTokens.
-	clockTokens bool
 	// certain adds a hold that doesn't depend on speed: one that the replicas have confirmed, or without confirm, one
 	// that the stopped link has missed.
 	certain bool
@@ -46,20 +44,14 @@ type promoted struct {
 	granted int // holds, by the old master, while it lived
 	refused int // acquisitions with ErrNotReplicated
 	doubled int // names that two clients both believed they held
-	// Among those, the earlier holder's delayed writes that a guarded resource accepted after a write of the later
-	// holder, for each kind of check.
-	lateByToken, lateByHolder int
-	// raised counts the later holders whose writes were rejected until they raised the token.
-	raised int
+	late    int // among those, the names whose later holder hasn't got the larger token
 }
 
 func (p *promoted) add(q promoted) {
 	p.granted += q.granted
 	p.refused += q.refused
 	p.doubled += q.doubled
-	p.lateByToken += q.lateByToken
-	p.lateByHolder += q.lateByHolder
-	p.raised += q.raised
+	p.late += q.late
 }
 
 // run makes one failover.
@@ -78,17 +70,14 @@ func (p promotion) run(tb testing.TB) (r promoted) {
 	}
 	var to atomicAddr
 	to.set(master.Addr())
-	var opts []holdfast.Option
+	opts := []holdfast.Option{holdfast.WithoutReplicas()}
 	if p.confirm > 0 {
 		opts = append(opts, holdfast.WithReplicas(p.confirm, ackTime))
 	}
 	client := func(opts ...holdfast.Option) *party {
-		if p.clockTokens {
-			opts = append(opts, holdfast.WithClockTokens())
-		}
 		return newParty(tb, redis.NewClient(&redis.Options{Addr: master.Addr(), Dialer: to.dial, ReadTimeout: time.Second}), opts...)
 	}
-	before, after := client(opts...), client(noTimeout)
+	before, after := client(opts...), client(noTimeout, holdfast.WithoutReplicas())
 	defer closeAll(before, after)
 	if p.confirm > 0 { // until the master counts both
 		redistest.Eventually(tb, func() bool {
@@ -179,60 +168,12 @@ func (p promotion) run(tb testing.TB) (r promoted) {
 			continue // told
 		}
 		r.doubled++
-		for _, byHolder := range []bool{false, true} {
-			res := guarded{byHolder: byHolder}
-			res.write(h)
-			late := false
-			if res.write(next) {
-				late = res.write(h)
-			} else {
-				r.raised++
-				again := raised(tb, lock, next, res.token)
-				require.True(tb, res.write(again), "a token that was raised is refused")
-				late = res.write(h)
-				next = again
-			}
-			switch {
-			case late && byHolder:
-				r.lateByHolder++
-			case late:
-				r.lateByToken++
-			}
+		if next.Token() <= h.Token() {
+			r.late++
 		}
 		require.NoError(tb, next.Unlock(ctx))
 	}
 	return r
-}
-
-// raised recovers when a resource has already seen a token from another holder, which means that Redis has lost
-// tokens. It raises the token and acquires the lock again.
-func raised(tb testing.TB, lock interface {
-	RaiseToken(context.Context, int64) error
-	holdfast.Locker
-}, h *holdfast.Hold, seen int64,
-) *holdfast.Hold {
-	ctx := context.Background()
-	require.NoError(tb, lock.RaiseToken(ctx, seen))
-	require.NoError(tb, h.Unlock(ctx))
-	next, err := lock.TryLock(ctx)
-	require.NoError(tb, err)
-	return next
-}
-
-// guarded is a resource that compares tokens. With byHolder it also remembers who used the largest one, and rejects
-// that token from anyone else.
-type guarded struct {
-	byHolder bool
-	token    int64
-	owner    string
-}
-
-func (g *guarded) write(h *holdfast.Hold) bool {
-	if h.Token() < g.token || g.byHolder && h.Token() == g.token && g.owner != "" && h.Owner() != g.owner {
-		return false
-	}
-	g.token, g.owner = h.Token(), h.Owner()
-	return true
 }
 
 // A hold that all replicas acknowledged has one holder after a failover. One that none acknowledged has two, which
@@ -244,35 +185,25 @@ func TestFailoverRightAfterAcquisition(t *testing.T) {
 	require.NotZero(t, all.granted)
 	require.Zero(t, all.doubled, "two hold what all replicas had")
 	require.NotZero(t, none.doubled, "the replica didn't lag")
-	require.Zero(t, none.lateByHolder, "a late write went through")
+	require.Zero(t, none.late, "the later holder's token isn't larger")
 }
 
-// Clock tokens don't prevent two holders, but the later one always has the larger token.
-func TestClockTokensGrowAcrossFailover(t *testing.T) {
-	r := promotion{lag: true, clockTokens: true, certain: true}.run(t)
-	require.NotZero(t, r.doubled, "the replica didn't lag")
-	require.Zero(t, r.lateByToken, "a late write went through")
-	require.Zero(t, r.raised, "a new holder was refused")
-}
-
-// Target: with WithReplicas for all replicas, a failover right after acquisitions never produces two holders. With
-// WithClockTokens, no delayed write is accepted and no token needs raising. The benchmark also measures how often
+// Target: with WithReplicas for all replicas, a failover right after acquisitions never produces two holders. Without
+// it, the later holder always has the larger token. The benchmark also measures how often
 // fewer replicas give two holders. Prints a table, or some of its rows: -bench
 // 'FailoverAfterAcquisition/stopped/2_of_2'.
 func BenchmarkFailoverAfterAcquisition(b *testing.B) {
 	const failovers = 20
 	rows := [][]string{{
 		"the link to the replica that takes over", "`WithReplicas`", "failovers", "with two holders", "holds", "doubled",
-		"late writes let through: by token", "by token and holder", "`RaiseToken` calls",
+		"tokens that didn't grow",
 	}}
 	for _, lag := range []bool{false, true} {
 		b.Run(promotion{lag: lag}.link(), func(b *testing.B) {
-			for _, p := range []promotion{{}, {clockTokens: true}, {confirm: 1}, {confirm: 2}} {
+			for _, p := range []promotion{{}, {confirm: 1}, {confirm: 2}} {
 				p.lag = lag
 				confirm := fmt.Sprintf("%d of 2", p.confirm)
-				if p.clockTokens {
-					confirm = "without, but WithClockTokens"
-				} else if p.confirm == 0 {
+				if p.confirm == 0 {
 					confirm = "without"
 				}
 				b.Run(confirm, func(b *testing.B) {
@@ -288,9 +219,9 @@ func BenchmarkFailoverAfterAcquisition(b *testing.B) {
 						}
 						rows = append(rows, []string{
 							p.link(), confirm, fmt.Sprint(failovers), fmt.Sprint(with), fmt.Sprint(all.granted), fmt.Sprint(all.doubled),
-							fmt.Sprint(all.lateByToken), fmt.Sprint(all.lateByHolder), fmt.Sprint(all.raised),
+							fmt.Sprint(all.late),
 						})
-						if p.confirm == 2 && all.doubled > 0 || all.lateByHolder > 0 || p.clockTokens && all.lateByToken+all.raised > 0 {
+						if p.confirm == 2 && all.doubled > 0 || all.late > 0 {
 							b.Errorf("%+v", all)
 						}
 					}

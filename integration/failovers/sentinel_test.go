@@ -2,6 +2,7 @@ package failovers
 
 import (
 	"context"
+	"log/slog"
 	"net"
 	"slices"
 	"strings"
@@ -119,4 +120,25 @@ func portOf(t *testing.T, top *topology.Topology) string {
 	addr, err := top.Sentinels()[0].Admin().Do(t.Context(), "sentinel", "get-master-addr-by-name", top.Endpoint().MasterName).StringSlice()
 	require.NoError(t, err)
 	return addr[1]
+}
+
+// With no option, a client stops granting when a replica is silent, and goes on once the sentinels have heard from the primary.
+func TestSilentReplicaIsGivenUpOnlyWithTheSentinels(t *testing.T) {
+	t.Parallel()
+	ctx, top := t.Context(), topology.Run(t, topology.Sentinel, quiet)
+	var log redistest.Diary
+	c := openThrough(t, top.Endpoint().MasterName, top.Endpoint().Addrs, holdfast.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+	require.NoError(t, c.Lock("before").Do(ctx, nothing))
+
+	stopped := append(top.Sentinels()[1:], top.Nodes()[2])
+	for _, n := range stopped {
+		require.NoError(t, n.Pause())
+	}
+	for range 2 { // each takes the command timeout
+		_, err := c.Lock("during").TryLock(ctx)
+		require.ErrorIs(t, err, holdfast.ErrUnavailable)
+	}
+	require.NoError(t, stopped[0].Resume())
+	require.NoError(t, c.Lock("after").Do(ctx, nothing))
+	redistest.Eventually(t, func() bool { return strings.Contains(log.String(), "a silent replica is given up") }, "it is logged")
 }

@@ -44,28 +44,6 @@ func TestACLCluster(t *testing.T) {
 	}
 }
 
-// WithReplicas needs one more command.
-func TestACLReplicas(t *testing.T) {
-	rows := documented(t)
-	besides := rows["with WithReplicas"]
-	require.NotEmpty(t, besides.commands)
-	for _, c := range append([]string{""}, besides.commands...) {
-		t.Run("without "+c, func(t *testing.T) {
-			t.Parallel()
-			r := rows["Lock"]
-			r.commands = append(without(r.commands, "-"), without(besides.commands, c)...)
-			p := newPair(t, r, holdfast.WithReplicas(1, 50*time.Millisecond))
-			_, err := p.a.Lock("n").TryLock(bounded(t))
-			if c == "" { // there are no replicas
-				require.ErrorIs(t, err, holdfast.ErrNotReplicated)
-				return
-			}
-			require.ErrorIs(t, err, holdfast.ErrDenied)
-			require.ErrorContains(t, err, c)
-		})
-	}
-}
-
 // A database other than 0 has to be selected.
 func TestACLDatabase(t *testing.T) {
 	rows := documented(t)

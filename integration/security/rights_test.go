@@ -49,7 +49,7 @@ func TestACLLineToPaste(t *testing.T) {
 	require.NoError(t, err)
 	lock := documented(t)["Lock"]
 	require.Contains(t, string(text), "\nACL SETUSER app reset on >PASSWORD resetkeys resetchannels -@all ~"+strings.Join(lock.keys, " ~")+
-		" &"+strings.Join(lock.channels, " &")+" +"+strings.Join(lock.commands, " +")+"\n")
+		" &"+strings.Join(lock.channels, " &")+" +"+strings.Join(slices.Concat(lock.commands, documented(t)[replicasRow].commands), " +")+"\n")
 }
 
 // quoted returns the words between backquotes.

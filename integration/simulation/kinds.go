@@ -14,10 +14,9 @@ type kind struct {
 	use   func(*actor) // acquires and releases once
 	polls bool         // waiters poll
 	// numbered means that commands have sequence numbers, and Redis keeps a record of the last one for a while.
-	numbered bool
-	queues   bool // faults damage its queue of clients
-	// replicated means that the server has a replica, for which the clients wait.
-	replicated bool
+	numbered    bool
+	queues      bool // faults damage its queue of clients
+	replication replication
 	// backlog means that many callers of each client wait for short holds, so that the client passes the lock among them.
 	backlog bool
 	// owners means that most callers of a backlog have an explicit owner.
@@ -39,11 +38,21 @@ var kinds = []kind{
 	{name: "backlog-lock", is: history.Lock, names: 1, use: (*actor).useLock, queues: true, backlog: true},
 	{name: "backlog-owners", is: history.Lock, names: 1, use: (*actor).useLock, queues: true, backlog: true, owners: true},
 	{name: "backlog-rw", is: history.RW, names: 1, use: (*actor).useRWLock, queues: true, backlog: true},
-	{name: "replicated-lock", is: history.Lock, names: 1, use: (*actor).useLock, replicated: true},
-	{name: "replicated-fair", is: history.Fair, names: 1, use: (*actor).useFairLock, replicated: true},
-	{name: "replicated-fenced", is: history.Fenced, names: 1, use: (*actor).useFencedLock, replicated: true},
-	{name: "replicated-rw", is: history.RW, names: 1, use: (*actor).useRWLock, replicated: true},
-	{name: "replicated-expirable", is: history.Expirable, names: 1, use: (*actor).useExpirable, numbered: true, replicated: true},
+	{name: "replicated-lock", is: history.Lock, names: 1, use: (*actor).useLock, replication: strict},
+	{name: "replicated-fair", is: history.Fair, names: 1, use: (*actor).useFairLock, replication: strict},
+	{name: "replicated-fenced", is: history.Fenced, names: 1, use: (*actor).useFencedLock, replication: strict},
+	{name: "replicated-rw", is: history.RW, names: 1, use: (*actor).useRWLock, replication: strict},
+	{name: "replicated-expirable", is: history.Expirable, names: 1, use: (*actor).useExpirable, numbered: true, replication: strict},
+	{name: "failover-lock", is: history.Lock, names: 1, use: (*actor).useLock, replication: promoted},
+	{name: "failover-backlog", is: history.Lock, names: 1, use: (*actor).useLock, backlog: true, replication: promoted},
+	{name: "failover-owners", is: history.Lock, names: 1, use: (*actor).useLock, backlog: true, owners: true, replication: promoted},
+	{name: "failover-writers", is: history.RW, names: 1, use: (*actor).useRWLock, backlog: true, replication: promoted},
+	{name: "failover-fair", is: history.Fair, names: 1, use: (*actor).useFairLock, replication: promoted},
+	{name: "failover-fenced", is: history.Fenced, names: 1, use: (*actor).useFencedLock, replication: promoted},
+	{name: "failover-rw", is: history.RW, names: 1, use: (*actor).useRWLock, replication: promoted},
+	{name: "failover-expirable", is: history.Expirable, names: 1, use: (*actor).useExpirable, numbered: true, replication: promoted},
+	{name: "degraded-lock", is: history.Lock, names: 1, use: (*actor).useLock, replication: degraded},
+	{name: "degraded-semaphore", is: history.Semaphore, names: 1, use: (*actor).useSemaphore, numbered: true, replication: degraded},
 }
 
 // hasLeases reports whether clients renew what they acquire.

@@ -118,9 +118,9 @@ func (w *world) mayPredateLoss(deadline time.Time) bool {
 	return ok && deadline.Before(lost.Add(w.lease+10*w.pace+w.back))
 }
 
-// reliedOn returns the data that must cover every lease: the replica's, if there is one, because it may be promoted at any time.
+// reliedOn returns the data that must cover every lease: the replica's, if it may be promoted at any time.
 func (w *world) reliedOn() *miniredis.RedisDB {
-	if w.replica != nil {
+	if w.replica != nil && w.kind.replication != degraded {
 		return w.replica.DB()
 	}
 	return w.server.DB()

@@ -30,7 +30,7 @@ type plan struct {
 
 // newPlan draws the plan of a seed.
 func newPlan(seed uint64, k kind) plan {
-	if k.replicated {
+	if k.replication != unreplicated {
 		return replicatedPlan(seed, k)
 	}
 	p := planOf(seed, k, all)
@@ -64,7 +64,7 @@ const (
 // drawFleet may replace the few clients of a plan by a fleet whose clients each take one or two short steps.
 func (p *plan) drawFleet() {
 	r := rand.New(rand.NewPCG(p.seed, math.MaxUint64-1)) // a stream that no client or actor uses
-	if p.kind.polls || p.kind.replicated || r.IntN(fleetOdds) != 0 {
+	if p.kind.polls || p.kind.replication != unreplicated || r.IntN(fleetOdds) != 0 {
 		return
 	}
 	p.clients = pick(r, largestFleet, smallestFleet+r.IntN(largestFleet-smallestFleet), smallestFleet+r.IntN(2*smallestFleet))

@@ -14,14 +14,38 @@ const (
 	replicaLag = 300 * time.Microsecond
 	// replicaTimeout is that of WithReplicas. It suits the shortest lease and command timeout of a plan.
 	replicaTimeout = 100 * time.Millisecond
+	// briefFault is the longest fault of a replica that may be promoted. Two of them end before a client with the default
+	// gives the replica up.
+	briefFault = 900 * time.Millisecond
+)
+
+// replication is what happens to the replica of a kind, and how the clients wait for it.
+type replication uint8
+
+const (
+	unreplicated replication = iota
+	strict                   // WithReplicas; the replica fails for long, and is promoted
+	promoted                 // the default; the replica fails briefly, and is promoted
+	degraded                 // the default; the replica fails for long, and is never promoted
 )
 
 // replicatedPlan draws a plan whose clients wait for the only replica. A promotion excuses no second holder.
 func replicatedPlan(seed uint64, k kind) plan {
 	p := planOf(seed, k, []action{lateCommand, lateAnswer, lostCommand, lostAnswer, silence, cutAll, still, flushed})
 	r := rand.New(rand.NewPCG(seed, math.MaxUint64)) // a stream that no client or actor uses
-	for range 1 + r.IntN(3) {
-		p.addFault(r, pick(r, replicaLags, replicaCutOff, failover, failover), pick(r, time.Millisecond, p.lease/3), 2*p.lease)
+	switch k.replication {
+	case promoted:
+		for range 1 + r.IntN(2) {
+			p.addFault(r, pick(r, replicaLags, replicaCutOff, failover, failover), time.Millisecond, briefFault)
+		}
+	case degraded:
+		for range 1 + r.IntN(3) {
+			p.addFault(r, pick(r, replicaLags, replicaCutOff), briefFault, 2*p.lease)
+		}
+	default:
+		for range 1 + r.IntN(3) {
+			p.addFault(r, pick(r, replicaLags, replicaCutOff, failover, failover), pick(r, time.Millisecond, p.lease/3), 2*p.lease)
+		}
 	}
 	return p
 }

@@ -173,7 +173,7 @@ func TestFixedHistories(t *testing.T) {
 
 // Delayed duplicates alone are harmless for every kind.
 func TestLateCopies(t *testing.T) {
-	for _, k := range slices.DeleteFunc(slices.Clone(kinds), func(k kind) bool { return k.replicated }) {
+	for _, k := range slices.DeleteFunc(slices.Clone(kinds), func(k kind) bool { return k.replication != unreplicated }) {
 		t.Run(k.name, func(t *testing.T) {
 			t.Parallel()
 			for seed := range uint64(20) {

@@ -63,7 +63,7 @@ func newWorld(p plan) (*world, error) {
 	}
 	w := &world{plan: p, record: newRecord(), server: s}
 	s.AfterCommand(w.checkLeasesAfter)
-	if p.kind.replicated {
+	if p.kind.replication != unreplicated {
 		w.replica = s.AddReplica(replicaLag)
 	}
 	var ids []string
@@ -110,7 +110,7 @@ func (w *world) newClient(process int) (c *client, err error) {
 			}
 		}),
 	}
-	if w.kind.replicated {
+	if w.kind.replication == strict {
 		opts = append(opts, holdfast.WithReplicas(1, replicaTimeout))
 	}
 	c.Client, err = holdfast.New(c.rdb, opts...)

@@ -9,6 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
@@ -49,6 +50,9 @@ func blame(err error) Check {
 	if errors.Is(err, errs.ErrNotReplicated) {
 		return fail(Replicas, "add or repair replicas (see INFO replication), or change WithReplicas")
 	}
+	if errors.Is(err, script.ErrSilentReplica) {
+		return fail(Replicas, "repair the replica (see INFO replication), and check that most sentinels, or primaries of the cluster, are up and reach this primary")
+	}
 	if transport.SentinelRemedy(err) != "" { // the error has the details
 		return fail(Connection, "check sentinel_password; the password before the @ is only for Redis")
 	}
@@ -73,6 +77,8 @@ func blame(err error) Check {
 		}
 	}
 	switch {
+	case transport.LacksPermission(err, "wait"):
+		return fail(Rights, "grant +wait")
 	case transport.IsACLFailure(err):
 		return fail(Rights, "grant the command that the error names (docs/acl.md lists those for Lock, clusters, replicas and databases); if a key was denied, use the user's key prefix (--prefix, WithPrefix)")
 	case containsAny(strings.ToLower(text), "unknown command 'wait'", "unknown command `wait`"):

@@ -12,7 +12,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/core"
@@ -29,14 +28,12 @@ const concurrency = 32
 type Checker struct {
 	svc       *core.Services
 	transport *transport.Transport
-	sentinels Sentinels
+	sentinels *transport.Sentinels
 	warnings  []Check
-
-	firstPing sync.Once // starts warnOfSentinels
 }
 
 // New returns the checker of a client. Diagnose adds the warnings, which are about the client's settings, to its results.
-func New(s *core.Services, t *transport.Transport, sentinels Sentinels, warnings []Check) *Checker {
+func New(s *core.Services, t *transport.Transport, sentinels *transport.Sentinels, warnings []Check) *Checker {
 	return &Checker{svc: s, transport: t, sentinels: sentinels, warnings: warnings}
 }
 
@@ -77,7 +74,6 @@ func (c *Checker) Ping(ctx context.Context) error {
 		}
 		warnings = append(warnings, check.Err)
 	}
-	c.firstPing.Do(c.warnOfSentinels)
 	return errors.Join(warnings...)
 }
 
@@ -188,7 +184,7 @@ func (c checkup) checkPrimary(ctx context.Context, key string) (found []Check) {
 	if c.thorough {
 		found = append(found, passed(Connection, "Redis replies"), c.withStallAdvice(checkTLS(options)), c.checkPersistence(ctx, node, srv))
 		if lockErr == nil {
-			found = append(found, srv.checkReplicas(c.svc.Runner.WaitsForReplicas))
+			found = append(found, c.checkReplicas(ctx, node, key, srv))
 		}
 	}
 	return found

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	atRisk      = "held locks, fencing tokens and permit counts"
-	orWaitItOut = ", or keep a restarted server offline for one lease and use WithClockTokens"
+	atRisk      = "held locks and permit counts"
+	orWaitItOut = ", or keep a restarted server offline for one lease"
 )
 
 // checkPersistence reports what a server loses when it restarts or its machine crashes.

@@ -68,7 +68,7 @@ func (c checkup) checkQueue(ctx context.Context, key string) Check {
 func (c checkup) send(ctx context.Context, call script.Call) error {
 	limit := c.timeout()
 	deadline := time.Now().Add(limit)
-	if c.svc.Runner.WaitsForReplicas { // WAIT alone may take as long as the command timeout
+	if c.svc.Runner.RequiresReplicas { // WAIT alone may take as long as the command timeout
 		limit *= 2
 	}
 	bound, cancel := context.WithTimeoutCause(ctx, limit, script.ErrCommandTimeout)

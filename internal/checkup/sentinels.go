@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"slices"
 	"strconv"
@@ -15,15 +14,10 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/replicas"
 	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/transport"
 )
-
-// Sentinels is how to ask each sentinel of a URL for the primary. The zero value has none.
-type Sentinels struct {
-	Master string
-	// Options is a function, so that fmt prints no password. It may be nil.
-	Options func() []redis.Options
-}
 
 const repairSentinels = "unless a failover is in progress, repair the sentinel that is wrong; see \"The sentinels disagree\" in docs/oncall.md"
 
@@ -33,25 +27,27 @@ var failoverChannels = []string{"+switch-master", "+slave-reconf-done"}
 
 // sentinelAnswer is what one sentinel has said. A sentinel that doesn't answer misleads no client.
 type sentinelAnswer struct {
-	options redis.Options
+	options *redis.Options
 	primary string // empty without an answer
 	refusal error  // of the subscription
+	// isViewDenied means that it denies the commands with which a client finds out whether a replica may be given up.
+	isViewDenied bool
 }
 
 // checkSentinels returns the failures of the sentinels in the URL.
 func (c checkup) checkSentinels(ctx context.Context) []Check {
-	if c.sentinels.Options == nil {
+	if c.sentinels == nil {
 		return nil
 	}
-	all := c.sentinels.Options()
+	all := c.sentinels.Addrs
 	answers := make([]sentinelAnswer, len(all))
 	task.Each(len(all), concurrency, func(i int) error {
-		sentinel := redis.NewSentinelClient(new(all[i]))
+		sentinel := redis.NewSentinelClient(c.sentinels.Options(all[i]))
 		answers[i] = c.askSentinel(ctx, sentinel)
-		answers[i].options = all[i]
+		answers[i].options = c.sentinels.Options(all[i])
 		return sentinel.Close()
 	})
-	return append(checkAgreement(answers), checkSubscriptions(answers)...)
+	return slices.Concat(checkAgreement(answers), c.checkSubscriptions(answers), checkViews(answers))
 }
 
 func (c checkup) askSentinel(ctx context.Context, sentinel *redis.SentinelClient) (answer sentinelAnswer) {
@@ -71,47 +67,62 @@ func (c checkup) askSentinel(ctx context.Context, sentinel *redis.SentinelClient
 	if err == nil && refusal != nil && containsAny(refusal.Error(), "NOPERM", "unknown command") {
 		answer.refusal = refusal
 	}
+	if c.transport.ReplicaMode() == transport.KnownReplicas {
+		_, err = query(ctx, c, func(ctx context.Context) (replicas.View, error) { return c.sentinels.Ask(ctx, sentinel) })
+		answer.isViewDenied = transport.Unsupported(err, "sentinel")
+	}
 	return answer
 }
 
-// warnOfSentinels logs in the background if a sentinel refuses the subscription.
-func (c *Checker) warnOfSentinels() {
-	if c.sentinels.Options == nil {
-		return
-	}
-	c.svc.Tasks.Go(func() {
-		for _, check := range (checkup{Checker: c}).checkSentinels(c.svc.Tasks.Context()) {
-			if check.Name == Rights { // sentinels also disagree during an ordinary failover
-				c.svc.Setup.Warn("sentinels", core.Warning{Level: slog.LevelError, Message: "a failover would go unnoticed", Detail: check.Detail, Advice: check.Advice})
-			}
+// refusing returns the addresses of the sentinels for which refuses is true, and the answer of the first.
+func refusing(all []sentinelAnswer, refuses func(sentinelAnswer) bool) (addrs string, first sentinelAnswer) {
+	var list []string
+	for _, a := range slices.Backward(all) {
+		if refuses(a) {
+			list, first = slices.Insert(list, 0, a.options.Addr), a
 		}
-	})
+	}
+	return strings.Join(list, ", "), first
 }
 
-// checkSubscriptions fails if a sentinel refuses to announce a failover.
-func checkSubscriptions(all []sentinelAnswer) []Check {
-	refusing := slices.DeleteFunc(slices.Clone(all), func(a sentinelAnswer) bool { return a.refusal == nil })
-	if len(refusing) == 0 {
-		return nil
-	}
-	var addrs []string
-	for _, a := range refusing {
-		addrs = append(addrs, a.options.Addr)
-	}
-	err := fmt.Errorf("%w: the subscription to failovers is refused at the sentinel %s, so after a failover a lock can have two holders: %w",
-		errs.ErrDenied, strings.Join(addrs, ", "), refusing[0].refusal)
-	user := cmp.Or(refusing[0].options.Username, "default")
+// grantAdvice returns how to give the sentinels' user some rules.
+func (a sentinelAnswer) grantAdvice(rules string) string {
+	user := cmp.Or(a.options.Username, "default")
 	if quoted := strconv.Quote(user); quoted[1:len(quoted)-1] != user {
 		user = quoted
 	}
-	grant := "ACL SETUSER " + user + " +subscribe +ping"
-	if channels := "&" + strings.Join(failoverChannels, " &"); strings.Contains(refusing[0].refusal.Error(), "channel") {
-		grant += " " + channels
-	} else { // Redis refuses to add a channel to a user that has all channels
-		grant += ", with " + channels + " unless ACL LIST shows &* for that user"
+	return "on every sentinel, run ACL SETUSER " + user + " " + rules + ", and append those rules to the user's line in its configuration or aclfile"
+}
+
+// checkSubscriptions warns if a sentinel refuses to announce a failover. A client leaves the old primary anyway once a replica
+// stops acknowledging, unless it waits for none.
+func (c checkup) checkSubscriptions(all []sentinelAnswer) []Check {
+	addrs, first := refusing(all, func(a sentinelAnswer) bool { return a.refusal != nil })
+	if addrs == "" {
+		return nil
 	}
-	advice := "on every sentinel, run " + grant + ", append those rules to the user's line in its configuration or aclfile, and restart the clients"
+	rules := "+subscribe +ping"
+	if channels := "&" + strings.Join(failoverChannels, " &"); strings.Contains(first.refusal.Error(), "channel") {
+		rules += " " + channels
+	} else { // Redis refuses to add a channel to a user that has all channels
+		rules += ", with " + channels + " unless ACL LIST shows &* for that user"
+	}
+	detail, advice := "the subscription to failovers is refused at the sentinel "+addrs, first.grantAdvice(rules)+"; then restart the clients"
+	if c.transport.ReplicaMode() != transport.NoReplicas {
+		return []Check{advised(Rights, detail+", so clients notice a failover later", advice)}
+	}
+	err := fmt.Errorf("%w: %s, so after a failover a lock can have two holders: %w", errs.ErrDenied, detail, first.refusal)
 	return []Check{problem(Rights, Failed, err, advice)}
+}
+
+// checkViews warns if a sentinel doesn't say when it last heard from the primary.
+func checkViews(all []sentinelAnswer) []Check {
+	addrs, first := refusing(all, func(a sentinelAnswer) bool { return a.isViewDenied })
+	if addrs == "" {
+		return nil
+	}
+	return []Check{advised(Replicas, "SENTINEL MASTER or SENTINEL SENTINELS is denied at the sentinel "+addrs+withoutProof,
+		first.grantAdvice("+sentinel|master +sentinel|sentinels"))}
 }
 
 // checkAgreement fails if the sentinels name different primaries. A client believes the first sentinel that answers, so the

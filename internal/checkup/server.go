@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"strconv"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
@@ -101,22 +100,6 @@ func (s server) checkEviction() Check {
 		err := fmt.Errorf("%w: maxmemory-policy is %s", errs.ErrEvicts, policy)
 		return problem(Eviction, Warning, err, "set noeviction, or use a dedicated Redis for locks")
 	}
-}
-
-// checkReplicas reports on the replicas of a primary that accepted a write. acknowledged is whether the client
-// waited for them.
-func (s server) checkReplicas(acknowledged bool) Check {
-	n, err := strconv.Atoi(s.info["connected_slaves"])
-	switch {
-	case acknowledged:
-		return passed(Replicas, "enough replicas acknowledged a write")
-	case err != nil:
-		return s.unknown(Replicas, "INFO replication")
-	case n == 0:
-		return passed(Replicas, "none connected, and none required")
-	}
-	return advised(Replicas, fmt.Sprintf("%d connected, but locks don't wait for any, so a failover can lose a lock", n),
-		"use WithReplicas, or protect writes with fencing tokens")
 }
 
 // checkTLS reports how a connection that works is secured.

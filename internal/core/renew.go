@@ -73,7 +73,7 @@ func (s *Services) renew(
 		for j, n := range group {
 			results[n] = watchdog.Result{Asked: reply.SentAt, Err: reply.Err}
 			switch missing := len(found) == len(group) && found[j] != int64(1); {
-			case missing && len(group) > 1 && s.mayBeBehindShardingProxy():
+			case missing && len(group) > 1 && s.mayBeBehindShardingProxy(leases[n].Key):
 				retryAlone = append(retryAlone, []int{n})
 			case missing: // whether or not replicas acknowledged
 				results[n].Verdict, results[n].Err = watchdog.Gone, nil
@@ -111,10 +111,10 @@ func (s *Services) renewalTimeout(leases []*watchdog.Lease) time.Duration {
 }
 
 // mayBeBehindShardingProxy reports whether the keys of one renewal may be on different servers. On a cluster they
-// share a slot. WithReplicas rules such a proxy out, because WAIT has no key to route by. That matters after a
+// share a slot. Waiting for replicas rules such a proxy out, because WAIT has no key to route by. That matters after a
 // failover: each confirmation would wait for replicas, and delay the report of the loss.
-func (s *Services) mayBeBehindShardingProxy() bool {
-	return !s.Runner.IsCluster && !s.Runner.WaitsForReplicas
+func (s *Services) mayBeBehindShardingProxy(key string) bool {
+	return !s.Runner.IsCluster && s.Runner.Server(key).Need() == 0
 }
 
 // EmitRenewal queues a Renewed or RenewalFailed event, or drops it if the observer is far behind. It emits

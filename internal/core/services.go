@@ -45,9 +45,7 @@ type Services struct {
 	FairTimeout time.Duration
 	// CommandTimeout is how long a call keeps retrying without a reply.
 	CommandTimeout time.Duration
-	// ClockTokens makes fencing tokens at least the server's time in microseconds.
-	ClockTokens bool
-	// TokenTTL is how long the key of a fencing token outlives its lock; 0 means forever. It implies ClockTokens.
+	// TokenTTL is how long the key of a fencing token outlives its lock; 0 means forever.
 	TokenTTL time.Duration
 	// StringLocks makes plain locks treat a string with a TTL as a busy lock.
 	StringLocks bool

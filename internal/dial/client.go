@@ -20,8 +20,9 @@ import (
 type Defaults struct {
 	DialTimeout time.Duration
 	Timeouts    timeouts.Set
-	Name        string // shown by CLIENT LIST
-	Private     bool   // only holdfast uses the client
+	Name        string               // shown by CLIENT LIST
+	Private     bool                 // only holdfast uses the client
+	Sentinels   *transport.Sentinels // a hook for a failover client, or nil
 }
 
 // ConnectionOf returns what a URL and the kernel contribute to the timeouts of Open.
@@ -108,6 +109,9 @@ func NewClient(url string, c Defaults) (redis.UniversalClient, error) {
 		}
 		rdb.AddHook(transport.MasterNameHook(o.MasterName))
 		rdb.AddHook(transport.SentinelTimeoutHook{})
+		if c.Sentinels != nil {
+			rdb.AddHook(c.Sentinels)
+		}
 		return rdb, nil
 	case Cluster:
 		cluster := o.Cluster()
@@ -122,8 +126,8 @@ func NewClient(url string, c Defaults) (redis.UniversalClient, error) {
 	return redis.NewClient(o.Simple()), nil // go-redis takes an address that starts with / for a socket
 }
 
-// SentinelOptions returns the options for asking each sentinel of a URL. It returns nil for other URLs.
-func SentinelOptions(u *URL) (all []redis.Options, err error) {
+// SentinelsOf returns how to ask the sentinels of a URL. It returns nil for other URLs.
+func SentinelsOf(u *URL) (*transport.Sentinels, error) {
 	if u.Topology != Sentinel {
 		return nil, nil
 	}
@@ -131,13 +135,13 @@ func SentinelOptions(u *URL) (all []redis.Options, err error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, addr := range u.Options.Addrs {
-		all = append(all, redis.Options{
+	options := func(addr string) *redis.Options {
+		return &redis.Options{
 			Addr: addr, Username: u.Options.SentinelUsername, Password: u.Options.SentinelPassword, Protocol: u.Options.Protocol,
-			AuthEmptyPassword: u.Options.SentinelAuthEmptyPassword,
-			Dialer:            d.dial, DialerRetries: 1, MaxRetries: -1, ContextTimeoutEnabled: true, DisableIdentity: true,
+			AuthEmptyPassword: u.Options.SentinelAuthEmptyPassword, DialTimeout: timeouts.Connect,
+			Dialer: d.dial, DialerRetries: 1, MaxRetries: -1, ContextTimeoutEnabled: true, DisableIdentity: true,
 			MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
-		})
+		}
 	}
-	return all, nil
+	return &transport.Sentinels{Master: u.Options.MasterName, Addrs: u.Options.Addrs, Options: options}, nil
 }

@@ -69,6 +69,7 @@ func hostOf(addr string) string {
 
 // dial opens a connection. go-redis limits ctx to its DialTimeout. No command has been sent if it fails.
 func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	transport.ReportAddr(ctx, addr)
 	conn, err := d.connect(ctx, network, addr)
 	if socket, ok := conn.(transport.Socket); ok && d.timeouts.Stall > 0 {
 		transport.ReportDial(ctx, socket)

@@ -48,7 +48,7 @@
 // Inline send (sender.go). The caller sends the command itself if no other command of the client is in flight and the
 // last reply took under 5 ms. The caller must still be able to return if its context is canceled, but only a deadline
 // can interrupt a go-redis read. So an inline command has a deadline of 40 to 50 ms, after which a goroutine retries
-// it. Inline sending needs ContextTimeoutEnabled, which Open sets, and isn't used on a cluster or with WithReplicas. It
+// it. Inline sending needs ContextTimeoutEnabled, which Open sets, and isn't used on a cluster or with replicas. It
 // isn't used with TLS or Sentinel either, because the deadline closes the connection, and a new connection is expensive
 // there.
 //

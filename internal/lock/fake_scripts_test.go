@@ -178,7 +178,7 @@ func (f *fakeScripts) publish(a Args) (subscribers int64) {
 type scriptCase struct {
 	name      string
 	current   string // the holder before the call, with one hold and a TTL of 120 s
-	lastToken int64
+	lastToken int64  // as its distance from future
 	script    string
 	args      Args          // HolderID defaults to c:go:5
 	deadline  time.Duration // from now
@@ -219,7 +219,7 @@ var scriptCases = func() []scriptCase {
 		{script: "acquire_fenced", name: "next caller", current: same, args: Args{CurrentHolderID: same}, reply: "[1 now 120s 1]", key: "c:go:5 1 120s"},
 		{script: "acquire_fenced", name: "lost before the next caller", current: foreign, args: Args{CurrentHolderID: same}, reply: "[0 now]", key: "d:go:1 1 120s"},
 		{script: "acquire_fenced", name: "superseded", current: later, reply: "[4 now]", key: "c:go:6 1 120s"},
-		{script: "acquire_fenced", name: "out of tokens", lastToken: MaxToken, reply: "[6 now]"},
+		{script: "acquire_fenced", name: "out of tokens", lastToken: MaxToken - future, reply: "[6 now]"},
 
 		{script: "update", name: "keeps a longer TTL", current: same, args: Args{Writes: 3}, reply: "[1 now 120s]", key: "c:go:5 3 120s"},
 		{script: "update", name: "extends", current: same, args: Args{Lease: 3 * time.Minute}, reply: "[1 now 180s]", key: "c:go:5 1 180s"},
@@ -284,6 +284,9 @@ func (c scriptCase) argsWithDefaults() Args {
 	return a
 }
 
+// future is a token that is ahead of the server's clock, so the tokens after it count up, as those of the fake do.
+const future int64 = 4e15
+
 func TestFakeRepliesAsTheScriptsDo(t *testing.T) {
 	rdb := redistest.Start(t).Client(t)
 	sub := rdb.Subscribe(t.Context(), "channel")
@@ -305,7 +308,7 @@ func TestFakeRepliesAsTheScriptsDo(t *testing.T) {
 }
 
 func runOnFake(c scriptCase) (reply any, key string) {
-	f := &fakeScripts{subscribers: 1, token: c.lastToken}
+	f := &fakeScripts{subscribers: 1, token: future + c.lastToken}
 	f.tick()
 	f.store(c.current, 1, scriptCaseTTL.Milliseconds())
 	reply = f.run(c.script, c.argsWithDefaults())
@@ -318,7 +321,7 @@ func runOnFake(c scriptCase) (reply any, key string) {
 func runOnRedis(t *testing.T, rdb *redis.Client, c scriptCase) (reply any, key string) {
 	ctx, a := t.Context(), c.argsWithDefaults()
 	require.NoError(t, rdb.Del(ctx, a.Key).Err())
-	require.NoError(t, rdb.Set(ctx, "token", c.lastToken, 0).Err())
+	require.NoError(t, rdb.Set(ctx, "token", future+c.lastToken, 0).Err())
 	if c.current != "" {
 		require.NoError(t, rdb.HSet(ctx, a.Key, c.current, 1).Err())
 		require.NoError(t, rdb.PExpire(ctx, a.Key, scriptCaseTTL).Err())
@@ -344,7 +347,7 @@ func runOnRedis(t *testing.T, rdb *redis.Client, c scriptCase) (reply any, key s
 func scriptArgv(name string, a Args) []any {
 	switch name {
 	case "acquire_fenced":
-		return []any{a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes, "counter", a.CurrentHolderID != ""}
+		return []any{a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes, 0, a.CurrentHolderID != ""}
 	case "release":
 		return []any{a.HolderID, a.Channel, a.ReservedUntil}
 	case "transfer":
@@ -367,6 +370,9 @@ func formatReply(reply any) string {
 		}
 		return fmt.Sprint(elements)
 	case int64:
+		if v > future {
+			return fmt.Sprint(v - future)
+		}
 		if time.Since(time.UnixMilli(v)).Abs() < time.Minute {
 			return "now"
 		}

@@ -11,7 +11,7 @@ import (
 //
 // It runs the script of an update or of a transfer, because an acquire would silently retake a lost key. The lock doesn't pass
 // in memory, because a fixed lease must count from a command, and nobody may enter after a loss. No grant exists until the
-// reply arrives, so an outage never looks like a busy lock.
+// reply arrives, so an outage never looks like a busy lock. Replicas must acknowledge it like an acquire.
 
 const (
 	// earlyHandoffs is how often a plain lock passes in one turn to a caller that isn't in a backlog. The first handoffs bring
@@ -28,7 +28,7 @@ const (
 // commandMayPassLocked reports whether cmdHandoff may pass the claim to w.
 func (e *entry) commandMayPassLocked(now time.Time, w *waiter) bool {
 	hasSlice := e.claim.slice > 0 // see onGrantedLocked
-	if !hasSlice || e.svc.Runner.WaitsForReplicas || task.IsClosed(w.req.callerDone) {
+	if !hasSlice || e.svc.Runner.RequiresReplicas || task.IsClosed(w.req.callerDone) {
 		return false
 	}
 	switch e.handoffMethodLocked(now, &w.req) {

@@ -204,7 +204,7 @@ func (e *entry) onUpdatedLocked(now time.Time, c *command, sentAt time.Time, res
 	e.claim.setSynced(c.args.counts())
 	e.claim.keyLastsUntil(now.Add(res.ttl))
 	// The TTL may come from an earlier command that no replica has acknowledged.
-	if l := e.claim.renewedLease; l != nil && (c.grantsLease || !e.svc.Runner.WaitsForReplicas) {
+	if l := e.claim.renewedLease; l != nil && (c.grantsLease || e.svc.Runner.Server(e.id.key).Need() == 0) {
 		l.Extend(sentAt, res.ttl)
 	}
 	for _, op := range c.ops {

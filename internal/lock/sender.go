@@ -143,7 +143,7 @@ func (e *entry) callFor(c *command, inline bool) script.Call {
 		c.args.Deadline = int64(e.serverTime(now.Add(commandLifetime(c.args.Lease))))
 	}
 	call := c.build(c.args)
-	if c.grantsLease {
+	if c.grantsLease || c.kind == cmdHandoff {
 		call = call.Replicated(isOK)
 	}
 	call.Inline = inline

@@ -111,7 +111,7 @@ func (c *command) buildCall() {
 		argv = p.appendTo(append(argv, deadline))
 	}
 	c.call = script.NewCall(c.ops[0].Target.script, c.ops[0].Target.keys, argv...)
-	if slices.ContainsFunc(c.ops, func(p *pendingOp) bool { return p.Grants }) {
+	if c.queue.client.isReplicated(c.ops[0].Target) && slices.ContainsFunc(c.ops, func(p *pendingOp) bool { return p.Grants }) {
 		c.call = c.call.Replicated(c.grants)
 	}
 }

@@ -56,6 +56,7 @@ func (q *queue) newWork() throttle.Work {
 		var more throttle.Work
 		if b.Work != nil {
 			more = b.Work()
+			more.Grants = more.Grants && q.client.isReplicated(b.Target)
 		}
 		if !more.IsNew() {
 			return throttle.Work{}

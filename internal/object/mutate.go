@@ -17,6 +17,12 @@ func (o *Object) SetOperations(s *script.Script, badValueText string, extraKeys 
 	o.target, o.badValueText = o.Svc.Numbered.Target(o.key, s, extraKeys...), badValueText
 }
 
+// SetRateOperations is SetOperations for a limiter or a quota. See numbered.Target.IsRate.
+func (o *Object) SetRateOperations(s *script.Script, badValueText string, extraKeys ...string) {
+	o.SetOperations(s, badValueText, extraKeys...)
+	o.target.IsRate = true
+}
+
 // Mutate runs an operation at most once, and blocks until its reply, the command timeout or the cancellation of
 // ctx. It sets Target and Deadline of operation. With OnCancel set to Deliver, the operation is sent
 // even if ctx is already canceled.

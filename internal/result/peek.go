@@ -41,7 +41,7 @@ func Peek(ctx context.Context, svc *core.Services, name string) (Status, error) 
 	}
 	if text, ok := reply.Val.(string); ok {
 		value, found := []byte(text), true
-		if svc.Runner.WaitsForReplicas { // Load makes sure that they have it
+		if svc.Runner.Server(lock.RedisKey()).MayWait() { // Load makes sure that they have it
 			value, found, err = Load(ctx, lock, "")
 		}
 		if !found {

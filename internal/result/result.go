@@ -31,7 +31,7 @@ func scriptKeys(lock *object.Object) []string {
 // Load returns the stored result, and reports whether there is one. holder is the caller's holder ID, or empty.
 // Errors are those of Object.ReadScript, and ErrLost if there is no result and the holder doesn't hold the lock.
 func Load(ctx context.Context, lock *object.Object, holder string) (value []byte, found bool, err error) {
-	waits := lock.Svc.Runner.WaitsForReplicas
+	waits := lock.Svc.Runner.Server(lock.RedisKey()).MayWait()
 	call := script.NewCall(loadScript, scriptKeys(lock), holder, waits)
 	if waits { // after a failover that loses a replayed result, the operation would run again
 		call = call.Replicated(func(val any) bool { _, isResult := val.(string); return isResult })

@@ -36,10 +36,11 @@ func (c Call) Extended(s *Script, argv ...any) Call {
 	return c
 }
 
-// Replicated returns c followed by WAIT on the same connection. It has no effect if the client requires no replicas.
+// Replicated returns c followed by WAIT on the same connection. It has no effect if no replica has to acknowledge it.
 //
 // isGrant reports whether the script's result is a grant. If it is, and too few replicas acknowledge, the reply has
-// Val, a *NotReplicatedError and MaybeRan. A caller that undoes a call without a reply thus undoes this one too.
+// Val, MaybeRan, and ErrSilentReplica or, with WithReplicas, a *NotReplicatedError. A caller that undoes a call without a reply
+// thus undoes this one too.
 //
 // A script must write whenever it grants, even as a duplicate, because WAIT covers only its connection's writes.
 func (c Call) Replicated(isGrant func(val any) bool) Call {
@@ -66,7 +67,7 @@ type Reply struct {
 	// PartiallyRan reports that the script failed midway, for example on a missing ACL permission. Its earlier
 	// writes remain, so the caller of an acquire must undo them.
 	PartiallyRan bool
-	// Unconfirmed reports that the script ran, but too few replicas acknowledged its grant, or WAIT was rejected.
+	// Unconfirmed reports that the script ran, but WAIT was rejected, or the replicas of WithReplicas didn't acknowledge its grant.
 	Unconfirmed bool
 	// Err is why the call failed. It is a *NotReplicatedError if too few replicas acknowledged
 	// a grant. See Call.Replicated.

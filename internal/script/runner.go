@@ -25,8 +25,8 @@ type Setup struct {
 	IsCluster bool
 	// MayShard reports whether SPUBLISH may be used.
 	MayShard bool
-	// WaitsForReplicas reports that replicas must acknowledge acquisitions and renewals.
-	WaitsForReplicas bool
+	// RequiresReplicas reports that the client has WithReplicas. For the default, see Server.Need.
+	RequiresReplicas bool
 	// Addr is the same in every process that uses the same server or cluster. It is empty if there is no such address,
 	// as with Sentinel. DB is the number of the database at Addr.
 	Addr string

@@ -13,7 +13,7 @@ const ShortTimeout = 50 * time.Millisecond
 // the longest of waited, 50 ms and twice the last round trip. It returns c unchanged once the caller has waited
 // 250 ms, or if commands wait for replicas.
 func (r *Runner) WithShortTimeout(c Call, waited time.Duration) Call {
-	if !r.WaitsForReplicas && waited < 5*ShortTimeout {
+	if waited < 5*ShortTimeout && r.Server(c.Keys[0]).Need() == 0 {
 		c.Timeout = max(ShortTimeout, waited, 2*time.Duration(r.lastRoundTrip.Load()))
 	}
 	return c

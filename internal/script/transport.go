@@ -51,7 +51,12 @@ type Server interface {
 	NodeAddr() string
 	// Gate returns the gate for new work that grants something, or for other new work.
 	Gate(grants bool) *throttle.Gate
-	// Err returns an ErrUnavailable if the latest command to the server has failed or is overdue, with no reply since.
+	// Need returns how many replicas must acknowledge a grant now. It is 0 until they have been counted.
+	Need() int
+	// MayWait reports whether Need is positive, or may become so with the next grant.
+	MayWait() bool
+	// Err returns an ErrUnavailable if the latest command to the server has failed or is overdue, with no reply since, or if
+	// grants wait for a silent replica.
 	// Otherwise it returns nil. It explains a call that ends before a command of its own has failed.
 	Err() error
 }

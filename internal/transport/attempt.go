@@ -2,11 +2,11 @@ package transport
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"os"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
@@ -43,8 +43,11 @@ func (t *Transport) once(ctx context.Context, c *script.Call) script.Reply {
 		got = t.runWithSource(ctx, c, text, &got)
 	}
 	took := time.Since(sentAt)
+	if got.replication != nil && t.awaitCount(ctx, c, &got) && !c.Inline { // an inline caller retries
+		got = t.runWithWait(ctx, c, text)
+	}
 	t.inline.lastWasFast.Store(got.err == nil && took < fastReply)
-	if got.err == nil {
+	if hasTimedOut := got.replication != nil && got.replication.acks < got.replication.need; got.err == nil && !hasTimedOut {
 		t.timing.RecordRoundTrip(took)
 	}
 	return t.reply(ctx, c, sentAt, got)
@@ -54,6 +57,15 @@ func (t *Transport) once(ctx context.Context, c *script.Call) script.Reply {
 // caller's frame small; see doc.go.
 func (t *Transport) runWithSource(ctx context.Context, c *script.Call, text script.Text, earlier *outcome) outcome {
 	return t.runOnPrimary(ctx, c, text, true).after(*earlier)
+}
+
+// runWithWait repeats a grant that was sent before its server's replicas were counted. WAIT alone would not do, because it may
+// get another connection. The script is loaded with it, in case that connection leads to a new primary.
+func (t *Transport) runWithWait(ctx context.Context, c *script.Call, text script.Text) outcome {
+	got := t.runOnPrimary(ctx, c, text, true)
+	t.awaitCount(ctx, c, &got) // if the need has risen again, the reply says so
+	got.hasUnseenRun = true
+	return got
 }
 
 // runOnPrimary runs one command of a call, and fails if the server has only ever been a replica. With load it sends the
@@ -89,9 +101,8 @@ func (t *Transport) reply(ctx context.Context, c *script.Call, sentAt time.Time,
 		t.lastAnswered.Store(int64(sentAt.Sub(t.createdAt)))
 		t.recovered()
 		reply := script.Reply{SentAt: sentAt, Val: got.val, Resent: got.hasUnseenRun, LeftAt: got.leftAt}
-		if want := t.cfg.Replicas; t.classOf(c) == replicated && got.acks < int64(want.N) && c.IsGrant(got.val) {
-			reply.Err, reply.MaybeRan = &errs.NotReplicatedError{Acks: int(got.acks), Want: want.N, Timeout: want.Timeout}, true
-			reply.Unconfirmed = true
+		if got.replication != nil && isGrant(c, got.val) {
+			t.confirmGrant(&reply, got.replication)
 		}
 		return reply
 	}
@@ -120,8 +131,11 @@ func (t *Transport) reply(ctx context.Context, c *script.Call, sentAt time.Time,
 	if got.leftAt.IsZero() {
 		t.serverOf(c.Keys[0]).recordError(err)
 	}
-	if ran && class == rejected && t.classOf(c) == replicated && !isMisconfigured(err) { // WAIT was rejected
+	if ran && class == rejected && got.replication != nil && got.replication.err != nil && !isMisconfigured(err) { // WAIT was rejected
 		reply.Val, reply.Unconfirmed = got.val, true
+		if t.cfg.Replicas.Mode == KnownReplicas {
+			reply.Err = fmt.Errorf("%w; the server has replicas, so allow this user WAIT, or pass WithoutReplicas", reply.Err)
+		}
 	}
 	return reply
 }

@@ -10,9 +10,9 @@ import (
 type class uint8
 
 const (
-	plain      class = iota
-	replicated       // the batch ends with WAIT
-	readOnly         // only reads; the batch may end with HELLO
+	plain      class = iota // the batch may end with INFO
+	replicated              // the batch ends with WAIT; see replicas.go
+	readOnly                // only reads; the batch may end with HELLO
 	classCount
 )
 
@@ -28,17 +28,18 @@ type batch struct {
 	// mayOpen means that one connection may be opened for it whatever the limits say. timeout is that of Transport.Batch.
 	mayOpen bool
 	timeout time.Duration
-	// key, unless it is empty, lets a replicated batch that has waited for long move to the key's new node.
-	key string
+	// key is the key of one of its grants, or empty if it has none. If mayMove is set, a batch that has waited for long goes to the key's new node.
+	key     string
+	mayMove bool
 	// asksRole means that a batch of queries ends with HELLO.
 	asksRole bool
 	// needsNode means that a cluster client must not choose the node, because the batch has ASKING or HELLO, or is sent again
 	// after redis.ErrClosed.
-	needsNode bool
-	cmds      []redis.Cmder
-	own       [1]redis.Cmder // the usual array of cmds, which saves an allocation
-	wait      *redis.IntCmd  // the WAIT of a replicated batch, once it is sent
-	role      role           // what the HELLO of a batch of queries has said
+	needsNode   bool
+	cmds        []redis.Cmder
+	own         [1]redis.Cmder // the usual array of cmds, which saves an allocation
+	replication *replication   // once it is sent, if it has INFO or WAIT
+	role        role           // what the HELLO of a batch of queries has said
 
 	route            route
 	queuedAt, sentAt time.Time

@@ -97,8 +97,10 @@ func TestErrClosedOfWaitAfterAReplyIsALostReply(t *testing.T) {
 	tr := transportOn(t, redistest.Start(t).Client(t), Config{})
 	cmd := tr.commandOf(t.Context(), &increment, increment.Script.Text(false), true)
 	cmd.SetVal(int64(1))
-	b := &batch{wait: redis.NewIntCmd(t.Context(), "wait")}
-	b.wait.SetErr(redis.ErrClosed)
+	wait := redis.NewIntCmd(t.Context(), "wait")
+	wait.SetErr(redis.ErrClosed)
+	b := &batch{replication: &replication{}}
+	b.replication.record(wait)
 	require.ErrorIs(t, b.outcomeOf(cmd).err, io.ErrUnexpectedEOF)
 }
 

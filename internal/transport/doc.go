@@ -22,7 +22,8 @@
 //     Each caller brings its own batch. One that had to wait becomes the leader of those behind it, its followers, and its
 //     caller sends the commands of all.
 //   - A class is the commands that may share a batch. Those that replicas must acknowledge have batches of their own, each of
-//     which ends with one WAIT. So do queries, with one HELLO.
+//     which ends with one WAIT. So do queries, with one HELLO. About once a second, a batch of grants also has
+//     an INFO that counts the replicas.
 //   - A route is the pool of go-redis from which a batch gets its connection.
 //
 // # The way of a command
@@ -33,7 +34,7 @@
 //	             urgent.go does that for Batch, and read.go for a query.
 //	send.go      finds the server, makes the batch, follows a redirection, and skips closed connections.
 //	queue.go     holds the batch until it may leave. pause.go decides when, and route.go on which connection.
-//	write.go     hands the batch to go-redis, with its timeout and its WAIT or HELLO.
+//	write.go     hands the batch to go-redis, with its timeout and its INFO, WAIT or HELLO.
 //
 // A lock's sender grows its stack to 8 KB in advance (growStack in package lock). These steps, go-redis and TLS nearly fill
 // that stack, so the steps keep their frames small by leaving other cases to separate functions. make verify PART=stack
@@ -43,7 +44,7 @@
 // spread over the round trip, so they don't wait for a reply. A batch leaves only when go-redis has a connection for it,
 // because its pools know nothing of priorities, and open any number of connections at once.
 //
-// Only the scans of node.go and the questions about the topology and sharding bypass the queue.
+// Only the scans of node.go and the questions about the topology and sharding, also to sentinels, bypass the queue.
 //
 // # Failures
 //
@@ -53,7 +54,8 @@
 //	connections are dead    the other batches go on, on new connections if necessary; see discard.go for idle ones
 //	dials hang              any idle connection carries any batch, whichever pool of go-redis it is in
 //	a cluster node hangs    the slot map is reloaded until another node has its slots
-//	a replica is down       WAITs block, but never on the last connection, which is for releases
+//	a replica is down       WAITs block, but never on the last connection, which is for releases; package replicas
+//	                        decides when it is given up
 //	the process is slow     a renewal gets the next connection, and has a longer timeout (Transport.Batch)
 //
 // # Other files
@@ -67,6 +69,8 @@
 //	socket.go                      handing a dialed connection to its subscriber
 //	pool.go, conns.go              the pools of go-redis; when a connection is opened
 //	handshakes.go, discard.go      opening connections with TLS; closing idle ones
+//	replicas.go, replica_probe.go  what package replicas asks for: INFO and WAIT in a batch; probes
+//	replica_inquiry.go, sentinel_witnesses.go   asking a cluster or the sentinels about a silent replica
 //	health.go                      what recent commands say about a server
 //	time_reply.go                  telling a slow server from one that hangs, for Diagnose
 //	classify.go, refusal.go        what an error says; redact.go removes secrets from it

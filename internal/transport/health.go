@@ -79,7 +79,7 @@ func (s *server) Err() error {
 	if s.isStalled() {
 		return script.ErrStalled
 	}
-	return nil
+	return s.replicaErr()
 }
 
 // repliedLocked records a reply to a batch that was sent at sentAt.

@@ -29,7 +29,8 @@ func allowsInline(rdb redis.UniversalClient) bool {
 
 // CanSendInline implements script.Transport.
 func (t *Transport) CanSendInline() bool {
-	return t.inline.isAllowed && t.inline.lastWasFast.Load() && !t.defaultServer.isMainPoolBusy.Load() && t.defaultServer.isIdle()
+	s := t.defaultServer
+	return t.inline.isAllowed && t.inline.lastWasFast.Load() && !s.isMainPoolBusy.Load() && s.needsNoWait() && s.isIdle()
 }
 
 // inlineState is what inline commands share.

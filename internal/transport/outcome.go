@@ -10,9 +10,9 @@ import (
 
 // outcome is the result of one command. If both val and err are set, the script ran, but a check after it failed.
 type outcome struct {
-	val  any
-	acks int64 // how many replicas have acknowledged it
-	err  error
+	val         any
+	replication *replication // of its batch, or nil
+	err         error
 	// hasUnseenRun means that the command may have run in an attempt whose result isn't val.
 	hasUnseenRun bool
 
@@ -30,11 +30,8 @@ func (o outcome) after(earlier outcome) outcome {
 func (b *batch) outcomeOf(cmd *command) outcome {
 	got := result(cmd, cmd.Err())
 	got.leftAt = b.sentAt
-	if got.err == nil && b.wait != nil {
-		got.acks, got.err = b.wait.Val(), Named("wait", mapConnectTimeout(b.wait.Err()))
-		if errors.Is(got.err, redis.ErrClosed) { // the error of another attempt, because the script has a reply
-			got.err = io.ErrUnexpectedEOF
-		}
+	if got.replication = b.replication; got.err == nil && got.replication != nil {
+		got.err = got.replication.err
 	}
 	return got
 }

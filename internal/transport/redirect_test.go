@@ -156,7 +156,7 @@ func (c *replicatedCluster) connect(t *testing.T, hook redis.Hook) *Transport {
 		}
 		o.Addrs = o.Addrs[:1] // so that the slot map is loaded once
 	})
-	r := New(rdb, Config{Replicas: Replicas{N: 1, Timeout: redistest.Hang}, Timeouts: timeouts.Set{Overdue: redistest.Hang, Replicas: redistest.Hang}})
+	r := New(rdb, Config{Replicas: Replicas{Mode: FixedReplicas, N: 1, Timeout: redistest.Hang}, Timeouts: timeouts.Set{Overdue: redistest.Hang, Replicas: redistest.Hang}})
 	for node := range c.Nodes() {
 		require.NoError(t, r.Once(t.Context(), addCall(addSource, c.newKey(node), 1)).Err)
 	}

@@ -39,9 +39,9 @@ func (t *Transport) followRedirection(ctx context.Context, s *server, c *script.
 	return *got
 }
 
-// locate returns the server of a call. It loads a cluster's topology if WAIT needs the node.
+// locate returns the server of a call. It loads a cluster's topology if INFO or WAIT needs the node.
 func (t *Transport) locate(ctx context.Context, c *script.Call) (*server, error) {
-	if s := t.serverOf(c.Keys[0]); s.node != nil || t.classOf(c) == plain {
+	if s := t.serverOf(c.Keys[0]); s.node != nil || c.IsGrant == nil || !s.MayWait() {
 		return s, nil
 	}
 	node, err := t.masterFor(ctx, c.Keys[0])
@@ -51,9 +51,9 @@ func (t *Transport) locate(ctx context.Context, c *script.Call) (*server, error)
 	return t.serverAt(node), nil
 }
 
-// classOf returns the class of the batches that c may join.
-func (t *Transport) classOf(c *script.Call) class {
-	if c.IsGrant != nil && t.cfg.Replicas.N > 0 {
+// classOf returns the class of the batches that c may join. A grant in a plain batch is sent again if it turns out to need WAIT.
+func (s *server) classOf(c *script.Call) class {
+	if c.IsGrant != nil && !c.Inline && s.Need() > 0 {
 		return replicated
 	}
 	return plain
@@ -67,11 +67,11 @@ func hasOwnTimeout(c *script.Call) bool { return c.Inline || c.Timeout > 0 }
 func (t *Transport) sendTo(ctx context.Context, s *server, c *script.Call, cmd *command, first ...redis.Cmder) outcome {
 	// Until a cluster's slot map is loaded, s has no node. The command is then sent alone, because a shared batch could span
 	// several nodes, and would wait for the slowest.
-	b := &batch{class: t.classOf(c), isUrgent: hasOwnTimeout(c) || s.node == nil, isInline: c.Inline, hasShortTimeout: c.Timeout > 0}
+	b := &batch{class: s.classOf(c), isUrgent: hasOwnTimeout(c) || s.node == nil, isInline: c.Inline, hasShortTimeout: c.Timeout > 0}
 	b.cmds = append(append(b.own[:0], first...), cmd)
 	b.needsNode = len(first) > 0
-	if b.class == replicated && !b.needsNode {
-		b.key = c.Keys[0]
+	if c.IsGrant != nil {
+		b.key, b.mayMove = c.Keys[0], true
 	}
 	return t.sendBatch(ctx, s, c.Keys[0], b).outcomeOf(cmd)
 }
@@ -146,9 +146,9 @@ func (b *batch) failUnsent(ctx context.Context) {
 //
 //go:noinline
 func (b *batch) mergeFollowers() {
-	b.cmds = slices.Grow(b.cmds, len(b.followers)+1) // and WAIT
+	b.cmds = slices.Grow(b.cmds, len(b.followers)+2) // and INFO and WAIT
 	for _, follower := range b.followers {
-		b.cmds = append(b.cmds, follower.cmds...)
+		b.cmds, b.key = append(b.cmds, follower.cmds...), cmp.Or(b.key, follower.key)
 		b.asksRole, b.needsNode = b.asksRole || follower.asksRole, b.needsNode || follower.needsNode
 	}
 }

@@ -96,7 +96,7 @@ func TestRenewalAfterClosedIdleConnectionsHasItsOwnWaitAndReportsTheDisconnect(t
 	t.Parallel()
 	var wasDisconnected atomic.Bool
 	cfg := Config{Recovered: wasDisconnected.Store}
-	cfg.Replicas.N, cfg.Replicas.Timeout = 1, time.Millisecond
+	cfg.Replicas = Replicas{Mode: FixedReplicas, N: 1, Timeout: time.Millisecond}
 	renewal := increment.Replicated(func(any) bool { return true })
 	replies := withClosedConns(t, cfg).Batch(t.Context(), []script.Call{renewal}, redistest.Hang)
 	require.ErrorIs(t, replies[0].Err, errs.ErrNotReplicated, "the server has no replica")

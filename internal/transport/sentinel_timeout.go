@@ -58,18 +58,20 @@ func (s *server) checkSentinelLocked(now time.Time, err error) {
 	}
 	s.conns.sentinelCheckAt = now.Add(sentinelCheckInterval)
 	o := s.node.(*redis.Client).Options()
-	dial := func() (hasSentinel bool) {
-		ctx, cancel := context.WithTimeout(context.Background(), timeouts.Connect)
-		defer cancel()
-		conn, err := o.Dialer(ioDeadlineContext{ctx}, o.Network, o.Addr)
-		if err == nil {
-			_ = conn.Close() // nothing was sent
-		}
-		return err == nil || !strings.Contains(err.Error(), allSentinelsFailed)
-	}
 	s.cfg.Tasks.Go(func() {
-		if !dial() && !s.isClosed() {
-			dial()
+		if !redial(o) && !s.isClosed() {
+			redial(o)
 		}
 	})
+}
+
+// redial calls the dialer of a failover client, and reports whether a sentinel has answered.
+func redial(o *redis.Options) (hasSentinel bool) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeouts.Connect)
+	defer cancel()
+	conn, err := o.Dialer(ioDeadlineContext{ctx}, o.Network, o.Addr)
+	if err == nil {
+		_ = conn.Close() // nothing was sent
+	}
+	return err == nil || !strings.Contains(err.Error(), allSentinelsFailed)
 }

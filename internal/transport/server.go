@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"golang.org/x/sync/singleflight"
 
+	"github.com/holdfast-go/holdfast/internal/replicas"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/throttle"
@@ -19,9 +21,12 @@ type server struct {
 	nodeAddr string                // empty unless it is a node of a cluster
 	node     redis.UniversalClient // without wrappers; nil while a cluster's topology is unknown
 	client   redis.UniversalClient // node, or on a single server the wrapper around it
-	// gates has the gate for new work that needs no replica. If the client requires replicas, a second gate follows, so
+	// gates has the gate for new work that needs no replica. If the client may wait for replicas, a second gate follows, so
 	// that a slow replica doesn't hold back that work.
 	gates []*throttle.Gate
+
+	rule       *replicas.Rule // nil unless the client has KnownReplicas
+	firstProbe singleflight.Group
 
 	// reloadSlots makes a cluster client reload its slot map in the background. It is nil unless the server is a node.
 	reloadSlots func()
@@ -33,10 +38,11 @@ type server struct {
 	lastErr        atomic.Pointer[error] // see Err
 
 	// Callers may hold their own mutexes when they take mu. Those of the gates and of go-redis are taken under it.
-	mu      sync.Mutex
-	batches batches
-	conns   conns
-	movedAt time.Time // of the last reply that arrived while others waited for their turn
+	mu        sync.Mutex
+	batches   batches
+	conns     conns
+	following following
+	movedAt   time.Time // of the last reply that arrived while others waited for their turn
 	// reloadedAt is when the server's silence last caused a reload of the slot map.
 	reloadedAt time.Time
 	timer      *time.Timer
@@ -48,8 +54,11 @@ func newServer(cfg *Config, node, client redis.UniversalClient) *server {
 	s.batches.size = s.maxBatchSize()
 	gate := throttle.Config{Rate: cfg.ShedAbove, Closed: cfg.Tasks.Done(), Log: cfg.Log.With("server", s.conns.addr), OnQueued: cfg.OnQueued}
 	s.gates = append(s.gates, throttle.New(gate))
-	if cfg.Replicas.N > 0 {
+	if cfg.Replicas.Mode != NoReplicas {
 		s.gates = append(s.gates, throttle.New(gate))
+	}
+	if cfg.Replicas.Mode == KnownReplicas {
+		s.rule = replicas.New(time.Now(), gate.Log)
 	}
 	s.stop = context.AfterFunc(cfg.Tasks.Context(), s.onTimer) // all batches of a closed client leave
 	return s
@@ -60,8 +69,8 @@ func (s *server) NodeAddr() string { return s.nodeAddr }
 
 // Gate implements script.Server.
 func (s *server) Gate(grants bool) *throttle.Gate {
-	if grants {
-		return s.gates[len(s.gates)-1]
+	if grants && s.Need() > 0 {
+		return s.gates[1]
 	}
 	return s.gates[0]
 }

@@ -24,7 +24,9 @@ type Config struct {
 	Tasks    *task.Group // owns the commands that no caller waits for
 	Sharding script.Sharding
 	Replicas Replicas
-	Timeouts timeouts.Set
+	// Sentinels is nil unless the go-redis client is a failover client that has it as a hook.
+	Sentinels *Sentinels
+	Timeouts  timeouts.Set
 	// ReplicaTimeout is how long READONLY is retried if no script has succeeded yet. After that the address counts
 	// as a replica's. 0 means no limit.
 	ReplicaTimeout time.Duration
@@ -40,13 +42,6 @@ type Config struct {
 	Recovered func(disconnected bool)
 	// OnChangedKey is called once, with the result of ChangedKey. It may be nil.
 	OnChangedKey func(change string)
-}
-
-// Replicas is how many replicas must acknowledge an acquisition or renewal. The zero value requires none.
-type Replicas struct {
-	N int
-	// Timeout is how long the server waits for them, in whole milliseconds.
-	Timeout time.Duration
 }
 
 // Transport sends the commands of one client.
@@ -76,7 +71,7 @@ func New(rdb redis.UniversalClient, cfg Config) *Transport {
 	cfg.Tasks, cfg.Log = cmp.Or(cfg.Tasks, task.NewGroup()), cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	t := &Transport{rdb: rdb, bare: Unwrap(rdb), cfg: cfg, nodes: make(map[string]*server), importing: make(map[string]*redis.Client)}
 	t.createdAt, t.inline.ctx = time.Now(), task.CanceledContext
-	t.inline.isAllowed = allowsInline(t.bare) && cfg.Replicas.N == 0
+	t.inline.isAllowed = allowsInline(t.bare)
 	t.cluster, _ = t.bare.(*redis.ClusterClient)
 	if t.cluster != nil {
 		t.defaultServer = newServer(&t.cfg, nil, nil)
@@ -92,7 +87,7 @@ func New(rdb redis.UniversalClient, cfg Config) *Transport {
 }
 
 func (t *Transport) setup() script.Setup {
-	s := script.Setup{IsCluster: t.cluster != nil, MayShard: script.Sharding(t.sharding.Load()) != script.Off, WaitsForReplicas: t.cfg.Replicas.N > 0}
+	s := script.Setup{IsCluster: t.cluster != nil, MayShard: script.Sharding(t.sharding.Load()) != script.Off, RequiresReplicas: t.cfg.Replicas.Mode == FixedReplicas}
 	switch c := t.bare.(type) {
 	case *redis.Client:
 		if !IsFailover(c) { // a failover client has no fixed address

@@ -43,7 +43,7 @@ type batched struct {
 // sendUrgently sends calls as one batch, and sets their replies. It returns those whose script the server lacks.
 // With load it sends the scripts' source.
 func (t *Transport) sendUrgently(ctx context.Context, s *server, calls []batched, timeout time.Duration, load bool) (unloaded []batched) {
-	sentAt, b := time.Now(), &batch{class: t.classOf(calls[0].call), isUrgent: true, mayOpen: true, timeout: timeout}
+	sentAt, b := time.Now(), &batch{class: s.classOf(calls[0].call), isUrgent: true, mayOpen: true, timeout: timeout}
 	if limit := t.cfg.Timeouts.RenewalInQueue(timeout); limit > 0 {
 		queued, stop := context.WithTimeout(context.Background(), limit)
 		defer stop()
@@ -51,21 +51,24 @@ func (t *Transport) sendUrgently(ctx context.Context, s *server, calls []batched
 	}
 	for _, c := range calls {
 		b.cmds = append(b.cmds, t.commandOf(ctx, c.call, c.text, load))
+		if c.call.IsGrant != nil {
+			b.key = c.call.Keys[0]
+		}
 	}
 	b = t.sendBatch(ctx, s, calls[0].call.Keys[0], b)
-	var redirected []batched
+	var resent []batched
 	for i, c := range calls {
 		switch got := b.outcomeOf(b.cmds[i].(*command)); {
 		case isNoScript(got.err) && !load:
 			unloaded = append(unloaded, c)
-		case t.cluster != nil && hasReplyPrefix(got.err, "MOVED", "ASK"):
-			redirected = append(redirected, c)
+		case t.cluster != nil && hasReplyPrefix(got.err, "MOVED", "ASK"), t.awaitCount(ctx, c.call, &got):
+			resent = append(resent, c)
 		default:
 			*c.reply = t.reply(ctx, c.call, sentAt, got)
 		}
 	}
-	task.Each(len(redirected), len(redirected), func(i int) error {
-		*redirected[i].reply = t.Once(ctx, *redirected[i].call)
+	task.Each(len(resent), len(resent), func(i int) error {
+		*resent[i].reply = t.Once(ctx, *resent[i].call)
 		return nil
 	})
 	return unloaded

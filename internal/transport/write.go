@@ -21,22 +21,22 @@ func (t *Transport) write(ctx context.Context, s *server, b *batch) {
 		defer cancel()
 		ctx = bound
 	}
-	if b.route.isSingle {
+	isReplicated := b.class == replicated || b.key != "" && s.node != nil && s.MayWait()
+	if b.route.isSingle && !isReplicated {
 		b.cmds[0].SetErr(t.rdb.Process(ctx, b.cmds[0]))
 		return
 	}
-	b.route.pipeline(ctx, t.clientFor(s, b), func(pipe redis.Pipeliner) {
+	s = t.targetOf(s, b)
+	b.route.pipeline(ctx, t.clientFor(s, b, isReplicated), func(pipe redis.Pipeliner) {
 		switch {
 		case b.asksRole:
 			b.role = readWithRole(ctx, pipe, b.cmds...)
 		case b.class == readOnly:
 			execReads(ctx, pipe, b.cmds)
-		case b.class == plain:
-			exec(ctx, pipe, b.cmds)
+		case isReplicated:
+			t.execReplicated(ctx, pipe, s, b)
 		default:
-			// WAIT covers all earlier writes of its connection. A timeout of 0 would wait forever.
-			b.wait = redis.NewIntCmd(ctx, "wait", t.cfg.Replicas.N, max(t.cfg.Replicas.Timeout.Milliseconds(), 1))
-			exec(ctx, pipe, append(b.cmds, b.wait))
+			exec(ctx, pipe, b.cmds)
 		}
 	})
 }
@@ -44,7 +44,7 @@ func (t *Transport) write(ctx context.Context, s *server, b *batch) {
 // pipeline calls send with a pipeline of rdb that takes this route.
 func (r route) pipeline(ctx context.Context, rdb redis.UniversalClient, send func(redis.Pipeliner)) {
 	isSent := false
-	if r.borrows {
+	if r.borrows || r.isSingle { // a single command that INFO has joined keeps its connection
 		// Without keys, Watch sends nothing, and only ties the pipeline to the main pool. A wrapper may refuse it.
 		_ = rdb.Watch(ctx, func(tx *redis.Tx) error {
 			isSent = true
@@ -57,18 +57,23 @@ func (r route) pipeline(ctx context.Context, rdb redis.UniversalClient, send fun
 	}
 }
 
-// clientFor returns the client for the pipeline of a batch. A cluster client would send WAIT, which has no key, to any node,
+// clientFor returns the client for the pipeline of a batch. A cluster client would send INFO and WAIT, which have no key, to any node,
 // and can't borrow a connection. The senders of those batches follow redirections themselves.
-func (t *Transport) clientFor(s *server, b *batch) redis.UniversalClient {
-	if t.cluster == nil || b.class != replicated && !b.needsNode && !b.route.borrows {
+func (t *Transport) clientFor(s *server, b *batch, isReplicated bool) redis.UniversalClient {
+	if t.cluster == nil || !isReplicated && !b.needsNode && !b.route.borrows {
 		return t.rdb
 	}
-	if b.key != "" && !b.needsNode && b.sentAt.Sub(b.queuedAt) > silentTime { // another node may have taken over while b waited
+	return s.node
+}
+
+// targetOf returns the server to which a batch of s is written. Another node may have taken over while the batch waited.
+func (t *Transport) targetOf(s *server, b *batch) *server {
+	if t.cluster != nil && b.class == replicated && b.mayMove && !b.needsNode && b.sentAt.Sub(b.queuedAt) > silentTime {
 		if current := t.serverOf(b.key); current.node != nil {
-			return current.node
+			return current
 		}
 	}
-	return s.node
+	return s
 }
 
 // exec sends commands in a pipeline and leaves each with its own result. Commands that a hook blocked get the

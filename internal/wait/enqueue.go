@@ -3,10 +3,12 @@ package wait
 import (
 	"container/list"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/sched"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
@@ -144,8 +146,10 @@ func (l *Loop) timeOut(w *waiter) (replyBy time.Time) {
 // leave ends a wait, unless it has ended. cancelErr is nil if the final reply is overdue.
 func (l *Loop) leave(w *waiter, cancelErr error) {
 	lastErr := w.Sender.LastError()
-	if lastErr == nil && cancelErr != nil {
-		lastErr = w.Sender.ServerError()
+	if lastErr == nil {
+		if err := w.Sender.ServerError(); cancelErr != nil || errors.Is(err, script.ErrSilentReplica) {
+			lastErr = err
+		}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

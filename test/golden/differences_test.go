@@ -2,6 +2,9 @@ package golden
 
 import "github.com/holdfast-go/holdfast/internal/testkit/redistest/record"
 
+// token is the fencing token of the section RFencedLock.
+const token = "4000000000000001"
+
 // differences lists the intended deviations from Redisson. An entry that no longer differs fails the test.
 //
 // Private keys are not listed, because no other client reads them. Their names contain `holdfast:` here, and begin
@@ -16,15 +19,21 @@ var differences = []record.Difference{
 	heldAlready("NonReentrantLock"),
 	heldAlready("NonReentrantFairLock"),
 	{
+		Section: "RFencedLock", Step: "lock",
+		Theirs: []string{"token 1", "key redisson_lock_token:{n} | string | no ttl | 1"},
+		Ours:   []string{"token " + token, "key redisson_lock_token:{n} | string | no ttl | " + token},
+		Why:    "a token is at least the server's time in microseconds, so it keeps growing after a data loss",
+	},
+	{
 		Section: "RFencedLock", Step: "lock again",
 		Theirs: []string{"token at re-entry 2, getToken 2", "key redisson_lock_token:{n} | string | no ttl | 2"},
-		Ours:   []string{"token at re-entry 1, getToken 1", "key redisson_lock_token:{n} | string | no ttl | 1"},
+		Ours:   []string{"token at re-entry " + token + ", getToken " + token, "key redisson_lock_token:{n} | string | no ttl | " + token},
 		Why:    keepsToken,
 	},
 	{
 		Section: "RFencedLock", Step: "unlock twice",
 		Theirs: []string{"key redisson_lock_token:{n} | string | no ttl | 2"},
-		Ours:   []string{"key redisson_lock_token:{n} | string | no ttl | 1"},
+		Ours:   []string{"key redisson_lock_token:{n} | string | no ttl | " + token},
 		Why:    keepsToken,
 	},
 	{

@@ -65,6 +65,7 @@ func enteredOnce(s *stage, l rlock.Locker) {
 
 func fencedLock(s *stage) {
 	l := s.client.FencedLock("n")
+	s.ok(l.RaiseToken(s.as(1), 4e15)) // ahead of the clock, so that the next token is known
 	h := s.lock(l, 1)
 	s.Answer("token %d", h.Token())
 	s.Look("lock")

@@ -37,7 +37,6 @@ var scenarios = []scenario{
 	{"Quorum", name, quorum},
 	{"FairLock", name, fairLock},
 	{"FencedLock", name, fencedLock()},
-	{"FencedLock with WithClockTokens", name, fencedLock(holdfast.WithClockTokens())},
 	{"FencedLock with WithTokenTTL", name, fencedLock(tokenTTL)},
 	{"RWLock", name, rwLock},
 	{"Semaphore", name, semaphore},

@@ -7,6 +7,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -35,7 +36,7 @@ func TestHookThatChangesArguments(t *testing.T) {
 	loadScripts(t, rdb)
 	hooked := redistest.For(t).Client(t, unhurried)
 	hooked.AddHook(prefixing{})
-	l := newClient(t, hooked).Lock(t.Name())
+	l := newClient(t, hooked, holdfast.WithoutReplicas()).Lock(t.Name()) // it sends no pipeline
 	for range 3 {
 		h, err := l.TryLock(t.Context())
 		require.NoError(t, err)

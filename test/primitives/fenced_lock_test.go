@@ -55,7 +55,6 @@ func TestFencingTokensGrow(t *testing.T) {
 	require.Zero(t, current)
 
 	a := grown(l1.Lock(t.Context(), rlock.Lease(redistest.Never)))
-	require.EqualValues(t, 1, a.Token())
 	inner, err := l1.Lock(a.Context(), rlock.Lease(redistest.Never))
 	require.NoError(t, err)
 	require.Equal(t, a.Token(), inner.Token(), "a re-entry keeps its token")
@@ -81,13 +80,10 @@ func TestFencingTokensGrow(t *testing.T) {
 	e := grown(l1.TryLock(t.Context()))
 	require.NoError(t, e.Unlock(t.Context()))
 
-	// A server that restarts without its data restarts the tokens. The client can't detect that, but RaiseToken can
-	// repair it.
 	srv.Kill()
-	srv.Restart()
-	f, err := l1.Lock(t.Context())
-	require.NoError(t, err)
-	require.EqualValues(t, 1, f.Token())
+	srv.Restart() // without its data
+	f := grown(l1.Lock(t.Context()))
+	last += time.Hour.Microseconds()
 	require.NoError(t, l2.RaiseToken(t.Context(), last))
 	again, err := l1.Lock(f.Context())
 	require.NoError(t, err)
@@ -150,7 +146,7 @@ func TestHandleCarriesTheToken(t *testing.T) {
 	require.NoError(t, taken.Unlock(t.Context()))
 	next, err := c1.FencedLock(t.Name()).Lock(t.Context())
 	require.NoError(t, err)
-	require.Equal(t, token+1, next.Token())
+	require.Greater(t, next.Token(), token)
 	require.NoError(t, next.Unlock(t.Context()))
 }
 
@@ -275,6 +271,6 @@ func TestTokenKeyIsMapped(t *testing.T) {
 	h, err := l.Lock(t.Context())
 	require.NoError(t, err)
 	require.NoError(t, h.Unlock(t.Context()))
-	require.NoError(t, l.RaiseToken(t.Context(), 9))
-	require.Equal(t, "9", rdb.Get(t.Context(), tokenKey("app:"+t.Name())).Val())
+	require.NoError(t, l.RaiseToken(t.Context(), 4e15))
+	require.Equal(t, "4000000000000000", rdb.Get(t.Context(), tokenKey("app:"+t.Name())).Val())
 }

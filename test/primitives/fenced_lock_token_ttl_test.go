@@ -69,7 +69,7 @@ func TestTokenAheadOfTheClockLastsUntilTheClockHasPassedIt(t *testing.T) {
 func TestTokenExpiresOnlyIfItsLastHolderHasTheTTL(t *testing.T) {
 	t.Parallel()
 	c, key, last := clienttest.Connect(t, holdfast.WithTokenTTL(time.Hour)), tokenKeyOf(t.Name()), int64(0)
-	for _, other := range []*holdfast.Client{clienttest.Connect(t), clienttest.Connect(t, holdfast.WithClockTokens()), clienttest.Connect(t)} {
+	for _, other := range []*holdfast.Client{clienttest.Connect(t), clienttest.Connect(t)} {
 		theirs := nextToken(t, other)
 		require.Greater(t, theirs, last)
 		require.NoError(t, c.FencedLock(t.Name()).RaiseToken(t.Context(), theirs+1))
@@ -96,7 +96,7 @@ func TestKeysOfAnElectionOutliveItsTermByTheTTL(t *testing.T) {
 		requireKeyTTL(t, key, time.Hour)
 	}
 
-	require.Equal(t, done, clienttest.Connect(t, holdfast.WithClockTokens()).Election(t.Name()).Run(t.Context(), func(ctx context.Context, term relection.Term) error {
+	require.Equal(t, done, clienttest.Connect(t).Election(t.Name()).Run(t.Context(), func(ctx context.Context, term relection.Term) error {
 		require.NoError(t, term.Proclaim(ctx, "there"))
 		require.Greater(t, rdb.PTTL(ctx, both[1]).Val(), 99*365*24*time.Hour, "this leader doesn't extend the expiry")
 		return done

@@ -30,7 +30,11 @@ type party struct {
 func newParty(t *testing.T, rdb redis.UniversalClient, opts ...holdfast.Option) *party {
 	t.Helper()
 	p := &party{replies: &replyHook{}, log: &logBuffer{}}
-	rdb.AddHook(p.replies)
+	if cluster, ok := rdb.(*redis.ClusterClient); ok { // a batch with INFO or WAIT passes only the hooks of its node
+		cluster.OnNewNode(func(node *redis.Client) { node.AddHook(p.replies) })
+	} else {
+		rdb.AddHook(p.replies)
+	}
 	opts = append(opts, holdfast.WithLogger(slog.New(slog.NewTextHandler(p.log, nil))))
 	p.Client = newClient(t, rdb, opts...)
 	return p

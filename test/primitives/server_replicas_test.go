@@ -81,22 +81,17 @@ func pauseReplica(t *testing.T, srv, replica *redistest.Server) (resume func()) 
 	}
 }
 
-// An acquisition waits for replicas on the script's connection, in the same round trip. Without the option no WAIT
-// is sent.
+// An acquisition waits for replicas on the script's connection, in the same round trip.
 func TestReplicasConfirm(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	srv.StartReplica(t)
-	for n := range int64(2) {
+	for n, option := range map[int64]holdfast.Option{0: holdfast.WithoutReplicas(), 1: holdfast.WithReplicas(1, longAckTime)} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			var sent redistest.CommandCounter
 			rdb := srv.Client(t, withoutRetries)
 			rdb.AddHook(&sent)
-			var opts []holdfast.Option
-			if n > 0 {
-				opts = append(opts, holdfast.WithReplicas(1, longAckTime))
-			}
-			l := newClient(t, rdb, opts...).Lock(t.Name())
+			l := newClient(t, rdb, option).Lock(t.Name())
 			nothing := func(context.Context) error { return nil }
 			require.NoError(t, l.Do(t.Context(), nothing)) // loads the scripts
 			sent.Reset()
@@ -104,7 +99,7 @@ func TestReplicasConfirm(t *testing.T) {
 			scripts := sent.Count("evalsha", "eval") // more than two if the lease is topped up after a slow acquire
 			require.GreaterOrEqual(t, scripts, int64(2))
 			require.Equal(t, n*(scripts-1), sent.Count("wait"), "all but the release wait for the replica")
-			require.Equal(t, scripts+sent.Count("wait"), sent.Total())
+			require.Equal(t, scripts+sent.Count("wait"), sent.Total()+sent.Count("info"))
 		})
 	}
 }

@@ -172,7 +172,7 @@ func TestTokensGrowAlthoughTheirKeyExpires(t *testing.T) {
 				start := func(tokens holdfast.Option) *holdfast.Client {
 					return s.Process(bubble.RoundTrip, tokens, holdfast.WithLease(3*time.Second))[0]
 				}
-				options := []holdfast.Option{holdfast.WithTokenTTL(ttl), holdfast.WithTokenTTL(2 * ttl), holdfast.WithClockTokens()}[:2+seed%2]
+				options := []holdfast.Option{holdfast.WithTokenTTL(ttl), holdfast.WithTokenTTL(2 * ttl), holdfast.WithLabel("without-ttl")}[:2+seed%2]
 				var clients []*holdfast.Client
 				for _, option := range options {
 					clients = append(clients, start(option))

@@ -275,7 +275,7 @@ func TestFairOrderIgnoresClockSkew(t *testing.T) {
 				waiters = append(waiters, queue(s, s.Ctx, s.Connect().FairLock(lockName)))
 			}
 			for i, left := range expiries(s) {
-				require.InDelta(s, lease+time.Duration(i+1)*fairTimeout-3*settle, left, float64(2*bubble.RoundTrip))
+				require.InDelta(s, lease+time.Duration(i+1)*fairTimeout-3*settle, left, float64(2*bubble.RoundTrip+time.Millisecond)) // a ticket has whole ms
 			}
 			requireServed(s, h, waiters...)
 		})

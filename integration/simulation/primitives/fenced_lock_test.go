@@ -146,7 +146,7 @@ func TestFencedUnlockSentTwice(t *testing.T) {
 		p.Add(faultproxy.Rule{Match: anyScript, Times: 1, Do: faultproxy.DropReply})
 		s.unlock(h)
 		next := s.must(s.soon(waiter))
-		require.EqualValues(s, 2, next.Token())
+		require.Greater(s, next.Token(), h.Token())
 		s.unlock(next)
 	})
 }
@@ -164,7 +164,9 @@ func TestCancelDuringAFencedGrantLeavesNoHold(t *testing.T) {
 		close(arrives)
 		time.Sleep(bubble.Moment)
 		require.Equal(s, []string{tokenKey}, s.keys(""))
-		require.EqualValues(s, 2, s.must(c.FencedLock("n").Lock(s.Ctx)).Token())
+		unused, err := c.FencedLock("n").CurrentToken(s.Ctx)
+		require.NoError(s, err)
+		require.Greater(s, s.must(c.FencedLock("n").Lock(s.Ctx)).Token(), unused)
 	})
 }
 

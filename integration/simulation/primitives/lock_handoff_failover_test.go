@@ -16,7 +16,7 @@ import (
 // returns the second hold, and the callers behind it.
 func (k backlogKind) lostHandoff(s scene) (*rlock.Hold, []*waiter) {
 	replica := s.Servers[0].AddReplica(time.Microsecond)
-	first, waiters := k.backlog(s, s.Ctx, s.Connect(), 3)
+	first, waiters := k.backlog(s, s.Ctx, s.Connect(holdfast.WithoutReplicas()), 3)
 	time.Sleep(3 * bubble.RoundTrip)
 	replica.CutOff()
 	s.unlock(first)
@@ -72,7 +72,7 @@ func TestHandoffAfterAFailoverLeavesTheHoldOfAnotherClient(t *testing.T) {
 func TestHandoffAfterAFailoverRejectsTheHolderIDOfAnEarlierTurn(t *testing.T) {
 	play(t, func(s scene) {
 		replica := s.Servers[0].AddReplica(time.Microsecond)
-		c := s.Connect()
+		c := s.Connect(holdfast.WithoutReplicas())
 		earlier := take(s, s.Ctx, plainSide(c), holdfast.Lease(time.Hour))
 		time.Sleep(3 * bubble.RoundTrip)
 		replica.CutOff()

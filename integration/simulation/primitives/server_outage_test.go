@@ -224,11 +224,13 @@ func TestErrorSuppressedByAHookIsStillAnError(t *testing.T) {
 	play(t, func(s scene) {
 		rdb := s.Dial(0, bubble.RoundTrip, failFast)
 		rdb.AddHook(swallow{})
-		c := s.Client(rdb)
+		c := s.Client(rdb, holdfast.WithoutReplicas()) // it sends single commands, whose errors a hook can hide
 		s.disconnect(c)
 		_, err := c.Lock("n").TryLock(s.Ctx)
 		require.ErrorIs(s, err, holdfast.ErrUnavailable)
 		require.ErrorContains(s, err, "hook")
+		_, err = s.Client(rdb).Lock("n").TryLock(s.Ctx)
+		require.ErrorIs(s, err, holdfast.ErrUnavailable)
 		require.ErrorIs(s, c.Semaphore("n").TryAcquire(s.Ctx, 1), holdfast.ErrUnavailable)
 	})
 }

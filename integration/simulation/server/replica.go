@@ -1,6 +1,7 @@
 package server
 
 import (
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,10 +20,12 @@ type Replica struct {
 	server *Server
 
 	// Guarded by server.busy.
-	lag       time.Duration
-	isCutOff  bool
-	missing   []*change              // that it has yet to receive, the oldest first
-	lastWrite map[*mini.Peer]*change // by connection
+	lag        time.Duration
+	isCutOff   bool
+	cutOffAt   time.Time
+	promotions int
+	missing    []*change              // that it has yet to receive, the oldest first
+	lastWrite  map[*mini.Peer]*change // by connection
 }
 
 // change is the writes of one script.
@@ -43,7 +46,13 @@ func (s *Server) AddReplica(lag time.Duration) *Replica {
 func (r *Replica) SetLag(lag time.Duration) { r.server.Exclusively(func() { r.lag = lag }) }
 
 // CutOff stops the replication until Reconnect or Promote.
-func (r *Replica) CutOff() { r.server.Exclusively(func() { r.isCutOff = true }) }
+func (r *Replica) CutOff() {
+	r.server.Exclusively(func() {
+		if !r.isCutOff {
+			r.isCutOff, r.cutOffAt = true, time.Now()
+		}
+	})
+}
 
 // Reconnect lets the replica catch up.
 func (r *Replica) Reconnect() {
@@ -57,6 +66,7 @@ func (r *Replica) Promote() {
 	r.server.Exclusively(func() {
 		r.undoMissing(r.server.DB())
 		r.missing, r.isCutOff = nil, false
+		r.promotions++
 	})
 }
 
@@ -165,4 +175,18 @@ func (s *Server) wait(c *mini.Peer, args []string) {
 		time.Sleep(time.Until(end))
 	}
 	c.WriteInt(acks)
+}
+
+// infoReplicationLocked is INFO replication. A replica that is cut off stays online.
+func (s *Server) infoReplicationLocked() string {
+	const head = "# Replication\r\nrole:master\r\nconnected_slaves:%d\r\nmaster_replid:%040d\r\n"
+	r := s.replica
+	if r == nil {
+		return fmt.Sprintf(head, 0, 0)
+	}
+	var lag time.Duration
+	if r.isCutOff {
+		lag = time.Since(r.cutOffAt)
+	}
+	return fmt.Sprintf(head+"slave0:ip=127.0.0.1,port=6380,state=online,offset=0,lag=%d\r\n", 1, r.promotions, lag/time.Second)
 }

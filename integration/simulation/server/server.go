@@ -123,6 +123,9 @@ func (s *Server) hook(c *mini.Peer, cmd string, args ...string) bool {
 		call = s.replica.recordLocked(c, call)
 	}
 	switch {
+	case cmd == "INFO" && len(args) == 1 && strings.EqualFold(args[0], "replication"):
+		c.WriteBulk(s.infoReplicationLocked())
+		return true
 	case cmd == "EVAL" && len(args) > 1:
 		eval(c, args[0], s.Load(args[0]), args[1:], call)
 	case cmd == "EVALSHA" && len(args) > 1:

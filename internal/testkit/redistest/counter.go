@@ -12,7 +12,7 @@ import (
 
 // setup lists the commands that go-redis sends on every new connection. Their number depends on the pool, so Total
 // excludes them.
-var setup = map[string]bool{"hello": true, "client": true, "auth": true, "select": true}
+var setup = map[string]bool{"hello": true, "client": true, "auth": true, "select": true, "info": true}
 
 // CommandCounter is a go-redis hook that counts a client's commands by lower-case name, including each command of a
 // pipeline. Unlike INFO commandstats, it does not count the commands that scripts call.
@@ -40,7 +40,8 @@ func (c *CommandCounter) Count(names ...string) int64 {
 	return n
 }
 
-// Total returns the number of commands sent, excluding connection setup: HELLO, CLIENT, AUTH and SELECT.
+// Total returns the number of commands sent, excluding connection setup (HELLO, CLIENT, AUTH and SELECT) and INFO,
+// with which a client counts replicas once a second.
 func (c *CommandCounter) Total() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

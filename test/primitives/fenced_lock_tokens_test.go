@@ -26,17 +26,17 @@ func nextToken(t *testing.T, c *holdfast.Client) int64 {
 	return h.Token()
 }
 
-func TestClockTokensGrowAcrossDataLoss(t *testing.T) {
+func TestTokensGrowAcrossDataLoss(t *testing.T) {
 	t.Parallel()
 	ctx, rdb := t.Context(), redistest.For(t).Client(t)
-	clock, counting := clienttest.Connect(t, holdfast.WithClockTokens()), clienttest.Connect(t)
-	require.EqualValues(t, 1, nextToken(t, counting), "the default")
+	clock := clienttest.Connect(t)
+	require.NoError(t, rdb.Set(ctx, tokenKeyOf(t.Name()), 41, 0).Err()) // a counter of Redisson
 
 	start := rdb.Time(ctx).Val().UnixMicro()
 	first := nextToken(t, clock)
 	require.GreaterOrEqual(t, first, start)
 	require.LessOrEqual(t, first, rdb.Time(ctx).Val().UnixMicro())
-	require.Equal(t, first+1, nextToken(t, counting), "a client without the option increments the same key")
+	require.Equal(t, first+1, rdb.Incr(ctx, tokenKeyOf(t.Name())).Val(), "Redisson increments the same key")
 
 	require.NoError(t, rdb.Set(ctx, tokenKeyOf(t.Name()), first, 0).Err()) // an old snapshot
 	second := nextToken(t, clock)
@@ -46,11 +46,11 @@ func TestClockTokensGrowAcrossDataLoss(t *testing.T) {
 }
 
 // The counter is ahead of the clock here, as after the clock was set back.
-func TestClockTokensAreExactUpToTheLimit(t *testing.T) {
+func TestTokensAreExactUpToTheLimit(t *testing.T) {
 	t.Parallel()
 	const largest = int64(1<<52 - 1)
 	ctx := t.Context()
-	c := clienttest.Connect(t, holdfast.WithClockTokens())
+	c := clienttest.Connect(t)
 	lock := c.FencedLock(t.Name())
 	require.NoError(t, lock.RaiseToken(ctx, largest-2))
 	require.Equal(t, largest-1, nextToken(t, c))
@@ -74,7 +74,7 @@ func TestClockTokensAreExactUpToTheLimit(t *testing.T) {
 
 	handle, err := h.Detach()
 	require.NoError(t, err)
-	h, err = clienttest.Connect(t, holdfast.WithClockTokens()).Resume(ctx, handle)
+	h, err = clienttest.Connect(t).Resume(ctx, handle)
 	require.NoError(t, err)
 	require.Equal(t, largest, h.Token())
 	require.NoError(t, h.Unlock(ctx))
@@ -84,20 +84,20 @@ func TestClockTokensAreExactUpToTheLimit(t *testing.T) {
 	require.False(t, exists(t, redistest.For(t).Client(t), t.Name()))
 }
 
-func TestClockTokensLeaveOtherValuesAlone(t *testing.T) {
+func TestTokensLeaveOtherValuesAlone(t *testing.T) {
 	t.Parallel()
 	ctx, rdb := t.Context(), redistest.For(t).Client(t)
 	require.NoError(t, rdb.Set(ctx, tokenKeyOf(t.Name()), "1.7e+15", 0).Err())
-	_, err := clienttest.Connect(t, holdfast.WithClockTokens()).FencedLock(t.Name()).TryLock(ctx)
+	_, err := clienttest.Connect(t).FencedLock(t.Name()).TryLock(ctx)
 	require.ErrorIs(t, err, holdfast.ErrInvalid)
 	require.Equal(t, "1.7e+15", rdb.Get(ctx, tokenKeyOf(t.Name())).Val())
 }
 
-func TestClockTokensOfTermsGrowAcrossDataLoss(t *testing.T) {
+func TestTokensOfTermsGrowAcrossDataLoss(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	c, observer := clienttest.Connect(t, holdfast.WithClockTokens()), clienttest.Connect(t)
+	c, observer := clienttest.Connect(t), clienttest.Connect(t)
 	stepDown := errors.New("step down")
 	var last int64
 	for range 3 {

@@ -1,0 +1,101 @@
+package replicas
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// A Count is what INFO replication has said.
+type Count struct {
+	// AskedAt and RepliedAt enclose the moment that it describes.
+	AskedAt, RepliedAt time.Time
+	// IsPrimary is false if the server is a replica.
+	IsPrimary bool
+	// History is the server's replication ID. A failover and a restart change it.
+	History string
+	// Online is the replicas that have finished their first synchronization, in the order of their addresses.
+	Online []Replica
+	// Stateless is how many replicas are listed without a state, as by Kvrocks. The rule doesn't wait for them.
+	Stateless int
+}
+
+// A Replica is one line of INFO replication.
+type Replica struct {
+	Addr string
+	// Lag is the time since the replica's last acknowledgment, in whole seconds. An idle replica sends one per second.
+	Lag time.Duration
+}
+
+const (
+	// usualLag is the largest Lag of a replica that works.
+	usualLag = time.Second
+	// hungLag is the least Lag that counts as a shortfall.
+	hungLag = 4 * time.Second
+	// lagError is how much later than its Lag suggests a replica may have become silent.
+	lagError = 2 * time.Second
+)
+
+// ParseCount parses a reply to INFO replication. It returns false if that says nothing about replicas.
+func ParseCount(info string) (c Count, ok bool) {
+	for line := range strings.Lines(info) {
+		switch name, value, _ := strings.Cut(strings.TrimSpace(line), ":"); {
+		case name == "role":
+			c.IsPrimary = value == "master"
+		case name == "connected_slaves":
+			ok = true
+		case name == "master_replid":
+			c.History = value
+		case strings.HasPrefix(name, "slave") && strings.HasPrefix(value, "ip="):
+			c.addReplica(value)
+		}
+	}
+	slices.SortFunc(c.Online, func(a, b Replica) int { return strings.Compare(a.Addr, b.Addr) })
+	return c, ok
+}
+
+func (c *Count) addReplica(line string) {
+	fields := make(map[string]string)
+	for field := range strings.SplitSeq(line, ",") {
+		name, value, _ := strings.Cut(field, "=")
+		fields[name] = value
+	}
+	switch fields["state"] {
+	case "":
+		c.Stateless++
+	case "online":
+		lag, _ := strconv.ParseUint(fields["lag"], 10, 31) // a replica without a lag is waited for
+		c.Online = append(c.Online, Replica{Addr: fields["ip"] + ":" + fields["port"], Lag: time.Duration(lag) * time.Second})
+	}
+}
+
+// within returns how many online replicas have at most the given lag.
+func (c *Count) within(lag time.Duration) (n int) {
+	for _, r := range c.Online {
+		if r.Lag <= lag {
+			n++
+		}
+	}
+	return n
+}
+
+// hungSince returns a time at which all replicas that hang were already silent, or false if none hangs.
+func (c *Count) hungSince() (since time.Time, ok bool) {
+	for _, r := range c.Online {
+		if at := c.RepliedAt.Add(lagError - r.Lag); r.Lag >= hungLag && (!ok || at.After(since)) {
+			since, ok = at, true
+		}
+	}
+	return since, ok
+}
+
+// roster identifies the primary and its online replicas.
+func (c *Count) roster() string {
+	var text strings.Builder
+	text.WriteString(c.History)
+	for _, r := range c.Online {
+		text.WriteString(" " + r.Addr)
+	}
+	return text.String()
+}

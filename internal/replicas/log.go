@@ -1,0 +1,19 @@
+package replicas
+
+import "github.com/holdfast-go/holdfast/internal/repeat"
+
+// The client's logger only queues a record, so these may be called under the mutex.
+
+func (r *Rule) logLowered(before int) {
+	r.log.WarnContext(repeat.Usually(), "holdfast: a silent replica is given up; if it is promoted, a lock can have two holders",
+		"replicas", r.need, "before", before)
+}
+
+func (r *Rule) logRaised() {
+	r.log.InfoContext(repeat.Usually(), "holdfast: a replica counts again", "replicas", r.need)
+}
+
+func (r *Rule) logOff(cause error) {
+	r.log.WarnContext(repeat.Once(""), "holdfast: can't wait for replicas; if the server has any, a failover can give a lock two holders",
+		"cause", cause, "advice", "allow this user WAIT and INFO, or pass WithoutReplicas")
+}

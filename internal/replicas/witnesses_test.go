@@ -1,0 +1,80 @@
+package replicas
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+var (
+	shortfallAt = time.Unix(1e9, 0)
+	before      = shortfallAt.Add(-time.Millisecond)
+	after       = shortfallAt.Add(time.Millisecond)
+)
+
+func TestVerdictOfSentinels(t *testing.T) {
+	heard := func(addr string, at time.Time) Instance { return Instance{Addr: addr, HeardAt: at} }
+	view := func(primary Instance, peers ...Instance) View {
+		return View{AskedAt: after, Primary: primary, Peers: peers}
+	}
+	alive, silent := heard("p", after), heard("p", before)
+	a, b, c := heard("a", after), heard("b", after), heard("c", after)
+	lostB, lostC := heard("b", before), heard("c", before)
+	downC := Instance{Addr: "c", IsDown: true}
+	for name, test := range map[string]struct {
+		views Views
+		want  Verdict
+	}{
+		"none answers":              {Views{}, Unconfirmed},
+		"all have heard":            {Views{"a": view(alive, b, c), "b": view(alive, a, c), "c": view(alive, a, b)}, Confirmed},
+		"none has heard since":      {Views{"a": view(silent, b, c), "b": view(silent, a, c), "c": view(silent, a, b)}, Unconfirmed},
+		"one is down":               {Views{"a": view(alive, b, downC), "b": view(alive, a, downC)}, Confirmed},
+		"one may lead a failover":   {Views{"a": view(alive, b, lostC), "b": view(alive, a, lostC)}, Probable},
+		"one attests for the other": {Views{"balancer": view(alive, b, c)}, Probable},
+		"a minority":                {Views{"a": view(alive, lostB, lostC)}, Unconfirmed},
+		"the majority hasn't heard": {Views{"a": view(alive, b, c), "b": view(silent, a, c), "c": view(silent, a, b)}, Unconfirmed},
+		"the only sentinel":         {Views{"a": view(alive)}, Confirmed},
+		"a failover has begun": {
+			Views{"a": view(alive, b, c), "b": view(alive, a, c), "c": view(Instance{Addr: "p", IsFailingOver: true}, a, b)}, Replaced,
+		},
+		"one knows a newer primary": {
+			Views{"a": view(alive, b, c), "b": view(alive, a, c), "c": {AskedAt: after, Primary: heard("q", after), Epoch: 1}}, Replaced,
+		},
+		"one still names an older primary": {
+			Views{"a": {AskedAt: after, Primary: alive, Epoch: 1, Peers: []Instance{b}}, "b": view(heard("o", before), a)}, Confirmed,
+		},
+	} {
+		require.Equal(t, test.want, test.views.Judge("p", shortfallAt), name)
+	}
+}
+
+func TestSentinelThatAwaitsAnAnswerHasNotHeard(t *testing.T) {
+	fields := map[string]string{"ip": "::1", "port": "1", "flags": "master", "last-ok-ping-reply": "9", "last-ping-sent": "0"}
+	require.Equal(t, Instance{Addr: "[::1]:1", HeardAt: after.Add(-10 * time.Millisecond)}, ParseView(after, fields, nil).Primary)
+	fields["last-ping-sent"], fields["flags"] = "9", "s_down,master,failover_in_progress"
+	require.Equal(t, Instance{Addr: "[::1]:1", IsDown: true, IsFailingOver: true}, ParseView(after, fields, nil).Primary)
+}
+
+func TestVerdictOfACluster(t *testing.T) {
+	const skew = time.Hour // of the server's clock
+	node := func(flags string, pong time.Time, slots string) string {
+		return fmt.Sprintf("id 10.0.0.1:1@2 %s - 0 %d 1 connected %s\n", flags, pong.Add(skew).UnixMilli(), slots)
+	}
+	self, alive, silent := node("myself,master", before, "0-1"), node("master", after, "2-3"), node("master,fail?", before, "4-5")
+	for name, test := range map[string]struct {
+		reply string
+		want  Verdict
+	}{
+		"no reply":                     {"", Unconfirmed},
+		"a majority has answered":      {self + alive + silent, Confirmed},
+		"half have answered":           {self + alive + silent + silent, Unconfirmed},
+		"only nodes that have no vote": {self + silent + silent + node("slave", after, "") + node("master", after, "[4-<-id]"), Unconfirmed},
+		"it has lost its slots":        {node("myself,slave", before, "") + alive + alive, Replaced},
+		"it is the only primary":       {self + node("slave", after, ""), Probable},
+	} {
+		askedAt := after.Add(time.Second)
+		require.Equal(t, test.want, ParseNodes(test.reply, askedAt, askedAt.Add(skew)).Judge(shortfallAt), name)
+	}
+}

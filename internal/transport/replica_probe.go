@@ -1,0 +1,106 @@
+package transport
+
+import (
+	"context"
+	_ "embed"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/replicas"
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+//go:embed probe.lua
+var probeSrc string
+
+var probeScript = script.New("probe.lua", probeSrc)
+
+// startProbe sends a probe in the background if the rule of s asks for one. key is any key of s.
+func (t *Transport) startProbe(s *server, key string) {
+	if need, isDue := s.rule.StartProbe(time.Now()); isDue {
+		t.cfg.Tasks.Go(func() { _ = t.probe(context.Background(), s, key, need) }) // the rule has the outcome, and asks again
+	}
+}
+
+// probeFirst counts the replicas of a server that hides them. Concurrent callers share one probe.
+func (t *Transport) probeFirst(ctx context.Context, s *server, key string) error {
+	_, err, _ := s.firstProbe.Do("", func() (any, error) {
+		if s.rule.Status().State != replicas.Uncounted {
+			return nil, nil
+		}
+		return nil, t.probe(context.WithoutCancel(ctx), s, key, replicas.AllReplicas)
+	})
+	return err
+}
+
+// probe sends a probe, and tells the rule its outcome. It returns an error if that shows nothing.
+func (t *Transport) probe(ctx context.Context, s *server, key string, need int) error {
+	// A replica counts only if it needs half of a grant's timeout, so that one near the limit doesn't come and go.
+	acks, err := t.sendProbe(ctx, s, key, need, t.cfg.waitTimeout()/2)
+	switch {
+	case err == nil:
+		s.rule.OnProbe(time.Now(), acks)
+	case lacksWait(err):
+		s.rule.TurnOff(time.Now(), Redact(err))
+		s.rule.OnProbeFailed(time.Now())
+	case mayConcernCommand(err) && !isUpstreamOutage(err):
+		s.rule.OnProbeRefused(time.Now(), t.shownReplicas(ctx, s), Redact(err))
+	default:
+		s.rule.OnProbeFailed(time.Now())
+		return errProbeFailed{err}
+	}
+	return nil
+}
+
+// errProbeFailed has only the text of the probe's error, which says nothing about the grant that has waited for it.
+type errProbeFailed struct{ cause error }
+
+func (e errProbeFailed) Error() string { return "counting the replicas: " + e.cause.Error() }
+
+// sendProbe writes next to key, and returns how many replicas acknowledge that within the timeout.
+func (t *Transport) sendProbe(ctx context.Context, s *server, key string, need int, timeout time.Duration) (acks int, err error) {
+	call := script.NewCall(probeScript, []string{keys.Private(key, "probe")})
+	cmd := t.commandOf(ctx, &call, probeScript.Text(false), true)
+	b := &batch{class: replicated, isUrgent: true, needsNode: true, key: key, cmds: []redis.Cmder{cmd}}
+	b.replication = &replication{need: need, timeout: timeout, isProbe: true}
+	got := t.sendBatch(ctx, s, key, b).outcomeOf(cmd)
+	return b.replication.acks, got.err
+}
+
+// TimeReplicas returns how many replicas of the server of key acknowledge a write, and how long that takes. It waits for at
+// most need of them, and as long as a grant does.
+func (t *Transport) TimeReplicas(ctx context.Context, key string, need int) (acks int, took time.Duration, err error) {
+	began := time.Now()
+	acks, err = t.sendProbe(ctx, t.serverOf(key), key, need, t.cfg.waitTimeout())
+	return acks, time.Since(began), err
+}
+
+// shownReplicas returns how many replicas of s the sentinels or the slot map show, or 0 if they can't be asked.
+func (t *Transport) shownReplicas(ctx context.Context, s *server) (shown int) {
+	if t.cfg.Sentinels != nil {
+		view, _ := t.cfg.Sentinels.askAny(ctx) // a view without an answer shows none
+		return view.Replicas
+	}
+	if t.cluster == nil {
+		return 0
+	}
+	ctx, cancel := t.sendContext(ctx)
+	defer cancel()
+	load := t.cluster.Options().ClusterSlots
+	if load == nil {
+		load = func(ctx context.Context) ([]redis.ClusterSlot, error) { return s.node.ClusterSlots(ctx).Result() }
+	}
+	slots, _ := load(ctx) // likewise
+	_, port, _ := net.SplitHostPort(s.nodeAddr)
+	isOwn := func(slot redis.ClusterSlot) bool {
+		return len(slot.Nodes) > 0 && slices.Contains([]string{s.nodeAddr, ":" + port}, slot.Nodes[0].Addr)
+	}
+	if i := slices.IndexFunc(slots, isOwn); i >= 0 {
+		return len(slots[i].Nodes) - 1
+	}
+	return 0
+}

@@ -1,0 +1,224 @@
+package transport
+
+import (
+	"context"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/replicas"
+	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/timeouts"
+)
+
+// Sentinels is how a client of Open asks its sentinels. It is also a hook for that client's failover client, through which it
+// learns where the connections lead.
+type Sentinels struct {
+	Master string
+	Addrs  []string // those of the URL
+	// Options returns the options for one sentinel. It is a function, so that fmt prints no password.
+	Options func(addr string) *redis.Options
+
+	primary atomic.Pointer[string] // the address of the latest connection, as a sentinel has named it
+
+	mu         sync.Mutex
+	peers      []string  // that the latest answers have listed
+	discoverAt time.Time // see discoverSentinels
+	knownNeed  int       // likewise
+}
+
+type addrKey struct{}
+
+// ReportAddr tells the hook of Sentinels the address that is dialed with ctx.
+func ReportAddr(ctx context.Context, addr string) {
+	if last, ok := ctx.Value(addrKey{}).(*atomic.Pointer[string]); ok {
+		last.Store(&addr)
+	}
+}
+
+// DialHook implements redis.Hook. The last address of a dial is that of the primary. Any earlier ones are those of sentinels.
+func (s *Sentinels) DialHook(next redis.DialHook) redis.DialHook {
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		last := new(atomic.Pointer[string])
+		conn, err := next(context.WithValue(ctx, addrKey{}, last), network, addr)
+		if err == nil {
+			s.primary.Store(last.Load())
+		}
+		return conn, err
+	}
+}
+
+// ProcessHook implements redis.Hook.
+func (*Sentinels) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
+
+// ProcessPipelineHook implements redis.Hook.
+func (*Sentinels) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+// known returns the addresses of the URL, and those of the other sentinels.
+func (s *Sentinels) known() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(s.Addrs, s.peers))))
+}
+
+// maxPeers bounds the addresses that are remembered, because sentinels that restart as pods get new ones.
+const maxPeers = 16
+
+// remember adds the peers of a sentinel to the known addresses, and forgets those that haven't been listed for longest.
+func (s *Sentinels) remember(peers []replicas.Instance) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, peer := range peers {
+		if !peer.IsDown {
+			s.peers = append(slices.DeleteFunc(s.peers, func(addr string) bool { return addr == peer.Addr }), peer.Addr)
+		}
+	}
+	s.peers = s.peers[max(len(s.peers)-maxPeers, 0):]
+}
+
+// Ask returns the view of one sentinel.
+func (s *Sentinels) Ask(ctx context.Context, sentinel *redis.SentinelClient) (replicas.View, error) {
+	ctx = WithStepTimeout(ctx, timeouts.Connect)
+	askedAt := time.Now()
+	peers, err := sentinel.Sentinels(ctx, s.Master).Result()
+	if err != nil {
+		return replicas.View{}, err
+	}
+	primary, err := sentinel.Master(ctx, s.Master).Result()
+	view := replicas.ParseView(askedAt, primary, peers)
+	s.remember(view.Peers) // even if only the second command is denied
+	return view, err
+}
+
+// connect returns a client for one sentinel. It is closed when ctx ends, which interrupts a read, or by disconnect.
+func (s *Sentinels) connect(ctx context.Context, addr string) (sentinel *redis.SentinelClient, disconnect func()) {
+	sentinel = redis.NewSentinelClient(s.Options(addr))
+	closeOnce := sync.OnceFunc(func() { _ = sentinel.Close() }) // it has sent only queries
+	stop := context.AfterFunc(ctx, closeOnce)
+	return sentinel, func() {
+		stop()
+		closeOnce()
+	}
+}
+
+// askAny returns the view of the first sentinel that answers. One that refuses has answered too.
+func (s *Sentinels) askAny(ctx context.Context) (view replicas.View, err error) {
+	for _, addr := range s.known() {
+		sentinel, disconnect := s.connect(ctx, addr)
+		view, err = s.Ask(ctx, sentinel)
+		disconnect()
+		if err == nil || IsReply(err) || ctx.Err() != nil {
+			break
+		}
+	}
+	return view, err
+}
+
+// rediscoverInterval is how often a client in use looks for other sentinels. A failed attempt is repeated after followInterval.
+const rediscoverInterval = 5 * time.Minute
+
+// discoverSentinels learns the other sentinels in the background, because those of the URL may stop together with a replica. It
+// does so again when the need rises, since a replica that has restarted often comes with a new sentinel.
+func (t *Transport) discoverSentinels(server *server) {
+	s, need, now := t.cfg.Sentinels, server.Need(), time.Now()
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	hasRisen := need > s.knownNeed
+	s.knownNeed = need
+	if need == 0 || !hasRisen && now.Before(s.discoverAt) {
+		return
+	}
+	s.discoverAt = now.Add(rediscoverInterval)
+	t.cfg.Tasks.Go(func() {
+		if _, err := s.askAny(t.cfg.Tasks.Context()); err != nil && !IsReply(err) {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.discoverAt = time.Now().Add(followInterval)
+		}
+	})
+}
+
+// sentinelPoll asks each sentinel on a goroutine of its own, so one that hangs delays no other.
+type sentinelPoll struct {
+	sentinels *Sentinels
+	began     time.Time
+	ctx       context.Context
+	cancel    context.CancelFunc
+	pollers   sync.WaitGroup
+
+	mu      sync.Mutex
+	answers map[string]sentinelAnswer // has an entry for each poller
+}
+
+// sentinelAnswer is the outcome of the latest question to a sentinel.
+type sentinelAnswer struct {
+	view replicas.View
+	err  error
+	at   time.Time
+}
+
+// answerLifetime is how long an answer counts while the next one is overdue.
+const answerLifetime = time.Second
+
+func (s *Sentinels) poll(ctx context.Context) *sentinelPoll {
+	p := &sentinelPoll{sentinels: s, began: time.Now(), answers: make(map[string]sentinelAnswer)}
+	p.ctx, p.cancel = context.WithCancel(ctx)
+	return p
+}
+
+func (p *sentinelPoll) close() {
+	p.cancel()
+	p.pollers.Wait()
+}
+
+func (p *sentinelPoll) judge(context.Context) replicas.Judge {
+	addrs := p.sentinels.known()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, addr := range addrs {
+		if _, isPolled := p.answers[addr]; !isPolled {
+			p.answers[addr] = sentinelAnswer{}
+			p.pollers.Go(func() { p.run(addr) })
+		}
+	}
+	views, isRefused := make(replicas.Views), false
+	for addr, a := range p.answers {
+		if a.err == nil && time.Since(a.at) < answerLifetime {
+			views[addr] = a.view
+		}
+		isRefused = isRefused || Unsupported(a.err, "sentinel")
+	}
+	if isRefused && len(views) == 0 {
+		return nil
+	}
+	return func(since time.Time) replicas.Verdict {
+		if primary := p.sentinels.primary.Load(); primary != nil {
+			return views.Judge(*primary, since)
+		}
+		return replicas.Unconfirmed
+	}
+}
+
+// run asks one sentinel until the poll is closed.
+func (p *sentinelPoll) run(addr string) {
+	sentinel, disconnect := p.sentinels.connect(p.ctx, addr)
+	defer disconnect()
+	for pause := time.Duration(0); task.Sleep(pause, p.ctx.Done()); {
+		view, err := p.sentinels.Ask(p.ctx, sentinel)
+		p.mu.Lock()
+		p.answers[addr] = sentinelAnswer{view, err, time.Now()}
+		p.mu.Unlock()
+		if pause = askInterval(p.began); err != nil {
+			pause = followInterval / 2
+		}
+	}
+}
