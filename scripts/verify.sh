@@ -19,7 +19,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 parts=(lint test failovers topologies integration redisson compat install newest examples
-  histories race liveness load compare faults outages incidents containers chaos soak stack bench)
+  histories race liveness load compare faults outages replicas incidents containers chaos soak stack bench)
 named_parts=(envoy) # these need a program that no script installs, so they run only if they are named
 
 part_lint() { step "lint" scripts/lint.sh; }
@@ -47,7 +47,7 @@ part_envoy() { step "envoy" env PKGS=./integration/envoy scripts/test.sh -tags v
 # Every package of the module that has no part of its own.
 part_integration() {
   local packages
-  packages=$(go list ./integration/... | grep -vE '/integration/(simulation|failovers|topologies|redisson|outages|containers|envoy)' | tr '\n' ' ')
+  packages=$(go list ./integration/... | grep -vE '/integration/(simulation|failovers|topologies|redisson|outages|replicas|containers|envoy)' | tr '\n' ' ')
   step "integration" env PKGS="$packages ./test/bench/peers" scripts/test.sh
 }
 
@@ -128,6 +128,12 @@ part_outages() {
 }
 
 long_outages() { GOFLAGS="$GOFLAGS -race=false" OUTAGES=${OUTAGES:-200} part_outages; }
+
+part_replicas() {
+  step "set-up" scripts/programs.sh servers
+  step "replicas on Redis 8" env HOLDFAST_REDIS_SERVER="$redis8" scripts/replicas.sh
+  step "failovers on Valkey 9" env HOLDFAST_REDIS_SERVER="$valkey9" scripts/replicas.sh -run 'Primary|Failover|Takeover|Partition|Rolling'
+}
 
 part_incidents() {
   step "set-up" scripts/programs.sh servers

@@ -80,3 +80,12 @@ func (p *Partition) rules(verb string) (lines []string) {
 func LoseReplies(port int) (mend func() error, err error) {
 	return addRules([]string{fmt.Sprintf("pref 10 from 127.0.0.1 ipproto tcp sport %d blackhole", port)})
 }
+
+// LoseRepliesTo is LoseReplies for the clients at one address, and for several ports.
+func LoseRepliesTo(ip string, ports ...int) (mend func() error, err error) {
+	var rules []string
+	for _, port := range ports {
+		rules = append(rules, fmt.Sprintf("pref 10 to %s ipproto tcp sport %d blackhole", ip, port))
+	}
+	return addRules(rules)
+}

@@ -1,0 +1,10 @@
+// Package replicas tests the default rule for replicas on real servers, with clients that have no option for it.
+//
+//   - failovers_linux_test.go: no failover or partition gives a lock two holders, or a token that doesn't grow. A control with
+//     WithoutReplicas runs beside each case, and must show two holders.
+//   - pauses_linux_test.go: a replica that fails loses no hold, and pauses grants for at most 3 s longer than it pauses the
+//     same control.
+//
+// The tests depend on the wall clock and need network namespaces, so they have the build tag "verify". make verify PART=replicas
+// runs them.
+package replicas

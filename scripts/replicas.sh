@@ -1,0 +1,11 @@
+#!/usr/bin/env bash
+# Runs integration/replicas: failovers, partitions and failing replicas, with the default options. Linux only.
+#
+#   scripts/replicas.sh [flags]   flags of go test, such as -run TestPartition/cluster
+#
+# Needs Redis 7 or later, or Valkey, and network namespaces: root, user namespaces, or passwordless sudo.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+source scripts/namespaces.sh
+go test "${flags[@]}" -parallel 10 ./integration/replicas "$@" # the cases mostly wait
