@@ -6,7 +6,7 @@
 #   client     how the client's cost grows, and what a free lock costs (the default); BENCHTIME as for go test (1x)
 #   peers      beside other libraries, on loopback (6 minutes); ROUNDS (9)
 #   load       latency and served rate through a link of 2 ms (5 minutes); WINDOW=5s, PROFILE=folder
-#   replay     one schedule of requests with holdfast and with Redisson (4 minutes); WINDOW=20s; needs a JDK and Maven
+#   replay     one schedule of requests with holdfast and with Redisson, also with a replica (7 minutes); WINDOW=20s; needs a JDK and Maven
 #   fleet      10, 100 and 500 clients on one name (4 minutes); CLIENTS=10,100, WINDOW=1s
 #   cost       what a free name costs Redis and the client (1 minute); needs valgrind
 #   decay      a fleet's throughput in a long overload, in fake time

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -54,6 +55,8 @@ type Config struct {
 	Prefix string
 	// Addrs are host:port; several are a cluster.
 	Addrs []string
+	// Replica is the host:port of a single server's replica, or empty. Without it, Redisson waits for no replica.
+	Replica string
 }
 
 // Start starts a JVM that is stopped when the test ends.
@@ -89,6 +92,9 @@ func Launch(home string, c Config) (*JVM, error) {
 		"-Xmx192m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto",
 		"-cp", dir + string(os.PathListSeparator) + strings.TrimSpace(string(path)),
 		"holdfast.Peer", strconv.FormatInt(c.Watchdog.Milliseconds(), 10), c.Sharding, c.Prefix,
+	}
+	if c.Replica != "" {
+		args = slices.Insert(args, 0, "-Dreplica=redis://"+c.Replica)
 	}
 	for _, a := range c.Addrs {
 		args = append(args, "redis://"+a)

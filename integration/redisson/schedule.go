@@ -29,10 +29,12 @@ type Kind string
 
 // The kinds of request.
 const (
-	Lock      Kind = "Lock"
-	ReadLock  Kind = "ReadLock"
-	WriteLock Kind = "WriteLock"
-	Semaphore Kind = "Semaphore"
+	Lock       Kind = "Lock"
+	FairLock   Kind = "FairLock"
+	FencedLock Kind = "FencedLock"
+	ReadLock   Kind = "ReadLock"
+	WriteLock  Kind = "WriteLock"
+	Semaphore  Kind = "Semaphore"
 )
 
 // Outcome is the result of a Request. The zero value means that its wait timed out.

@@ -24,6 +24,7 @@ type deployment struct {
 	primaries []*redistest.Server
 	relays    []*relay // one for each primary
 	allRelays closers  // includes the replica's
+	replica   string   // its address, if there is one
 	stops     []func()
 }
 
@@ -65,11 +66,11 @@ func (d *deployment) addReplica(ctx context.Context, delay time.Duration) error 
 		return err
 	}
 	d.allRelays = append(d.allRelays, r)
-	_, stop, err := redistest.StartMain("--replicaof", "127.0.0.1", r.port())
+	replica, stop, err := redistest.StartMain("--replicaof", "127.0.0.1", r.port())
 	if err != nil {
 		return err
 	}
-	d.stops = append(d.stops, stop)
+	d.replica, d.stops = replica.Addr(), append(d.stops, stop)
 	rdb := redis.NewClient(&redis.Options{Addr: d.primaries[0].Addr(), PoolSize: 1})
 	defer rdb.Close()
 	return redistest.Retry(ctx, func() error {

@@ -99,9 +99,6 @@ func holdfastEntrant(name string, use func(*holdfast.Client) lockFunc) entrant {
 			scheme = "redis+cluster://"
 		}
 		var options []holdfast.Option
-		if s.topology == withReplica {
-			options = append(options, holdfast.WithReplicas(1, time.Second))
-		}
 		if s.scriptTime > 0 && s.clients > 1 { // each client is below the default rate, but together they overload the slowed server
 			options = append(options, holdfast.WithLoadSheddingAbove(0))
 		}

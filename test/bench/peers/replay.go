@@ -27,7 +27,7 @@ func planReplays(run string, window time.Duration) ([]replayJob, error) {
 	var jobs []replayJob
 	for i, m := range mixes {
 		players := []player{holdfastPlayer, redissonPlayer}
-		if m.kind == redisson.Lock {
+		if m.kind == redisson.Lock && m.topology == oneServer {
 			players = append(players, ownerPlayer)
 		}
 		if m.withPlain {
@@ -49,13 +49,21 @@ func planReplays(run string, window time.Duration) ([]replayJob, error) {
 // compareReplays runs the jobs and writes the page's section on Redisson. If out is empty, it prints the table instead.
 func compareReplays(ctx context.Context, jobs []replayJob, out string) error {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // this process only relays; see compareNames
-	var d deployment
-	if err := d.start(ctx, scenario{delay: linkDelay}); err != nil {
-		return errors.Join(err, d.Close())
-	}
-	p, err := measureReplays(ctx, jobs, d.primaries[0].Addr(), d.relays[0].addr())
-	if err := errors.Join(err, d.Close()); err != nil {
-		return err
+	p := replayPage{Redisson: redisson.Newest}
+	p.Time = jobs[0].Window
+	for _, on := range []topology{oneServer, withReplica} {
+		own := slices.DeleteFunc(slices.Clone(jobs), func(j replayJob) bool { return mixes[j.Mix].topology != on })
+		if len(own) == 0 {
+			continue
+		}
+		var d deployment
+		err := d.start(ctx, scenario{delay: linkDelay, topology: on})
+		if err == nil {
+			err = p.measure(ctx, own, &d)
+		}
+		if err := errors.Join(err, d.Close()); err != nil {
+			return err
+		}
 	}
 	return p.write(out)
 }
@@ -72,20 +80,19 @@ func (p replayPage) write(out string) error {
 	return replaySection.write(out, text, nil)
 }
 
-// measureReplays runs the jobs one after another.
-func measureReplays(ctx context.Context, jobs []replayJob, serverAddr, relayAddr string) (p replayPage, err error) {
-	p.Time = jobs[0].Window
-	p.Redisson = redisson.Newest
+// measure runs the jobs one after another, and adds their rows.
+func (p *replayPage) measure(ctx context.Context, jobs []replayJob, d *deployment) (err error) {
+	serverAddr, relayAddr := d.primaries[0].Addr(), d.relays[0].addr()
 	if p.Server, err = serverVersion(ctx, serverAddr); err != nil {
-		return p, err
+		return err
 	}
 	if p.RoundTrip, err = roundTrip(ctx, relayAddr); err != nil {
-		return p, err
+		return err
 	}
 	var jvm *redisson.JVM
 	if slices.ContainsFunc(jobs, func(j replayJob) bool { return j.Player == redissonPlayer }) {
-		if jvm, err = startRedisson(ctx, relayAddr); err != nil {
-			return p, err
+		if jvm, err = startRedisson(ctx, d, mixes[jobs[0].Mix].topology); err != nil {
+			return err
 		}
 		defer jvm.Kill()
 	}
@@ -96,11 +103,15 @@ func measureReplays(ctx context.Context, jobs []replayJob, serverAddr, relayAddr
 		j.URL = "redis://" + relayAddr
 		r, err := measureReplay(ctx, j, server, jvm)
 		if err != nil {
-			return p, fmt.Errorf("%s: %w", j.id(), err)
+			return fmt.Errorf("%s: %w", j.id(), err)
 		}
-		p.Runs = append(p.Runs, r)
+		if mixes[j.Mix].topology == withReplica {
+			p.ReplicaRuns = append(p.ReplicaRuns, r)
+		} else {
+			p.Runs = append(p.Runs, r)
+		}
 	}
-	return p, nil
+	return nil
 }
 
 // measureReplay empties the server and runs one job.

@@ -65,6 +65,10 @@ func whileHolding(ctx context.Context, c *holdfast.Client, s redisson.Schedule, 
 	switch kind {
 	case redisson.Lock:
 		return c.Lock(s.Name).Do(ctx, work, options...)
+	case redisson.FairLock:
+		return c.FairLock(s.Name).Do(ctx, work, options...)
+	case redisson.FencedLock:
+		return c.FencedLock(s.Name).Do(ctx, work, options...)
 	case redisson.ReadLock:
 		return c.RWLock(s.Name).Read().Do(ctx, work, options...)
 	case redisson.WriteLock:

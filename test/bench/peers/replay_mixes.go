@@ -10,6 +10,7 @@ import (
 const (
 	replayClients = 3
 	replayWait    = time.Second
+	briefWork     = time.Millisecond
 	// replayMargin is how long requests arrive before and after the measuring window, so that the first and the last
 	// requests in the window have competition too.
 	replayMargin = replayWait
@@ -24,6 +25,7 @@ type mix struct {
 	work      time.Duration // zero means 1 to 3 ms
 	lease     time.Duration // zero means that a lock is renewed
 	permits   int64
+	topology  topology
 	withPlain bool // also play the schedule on a renewed plain lock
 }
 
@@ -34,6 +36,14 @@ var mixes = []mix{
 	{id: "writes-200", title: "20 reads, 200 writes", kind: redisson.WriteLock, rate: 200, reads: 20, withPlain: true},
 	{id: "writes-3", title: "500 reads, 3 writes, 10 ms each", kind: redisson.WriteLock, rate: 3, reads: 500, work: 10 * time.Millisecond},
 	{id: "semaphore", title: "560 for 3 permits", kind: redisson.Semaphore, rate: 560, permits: 3},
+
+	{id: "replica-free", title: "a free lock", topology: withReplica, kind: redisson.Lock, rate: 10, work: briefWork},
+	{id: "replica-plain", title: "lock", topology: withReplica, kind: redisson.Lock, rate: 1200, work: briefWork},
+	{id: "replica-lease", title: "lock with a lease", topology: withReplica, kind: redisson.Lock, rate: 400, work: briefWork, lease: 10 * time.Second},
+	{id: "replica-fair", title: "fair lock", topology: withReplica, kind: redisson.FairLock, rate: 400, work: briefWork},
+	{id: "replica-fenced", title: "fenced lock", topology: withReplica, kind: redisson.FencedLock, rate: 400, work: briefWork},
+	{id: "replica-write", title: "write lock", topology: withReplica, kind: redisson.WriteLock, rate: 400, work: briefWork},
+	{id: "replica-semaphore", title: "3 permits", topology: withReplica, kind: redisson.Semaphore, rate: 1200, work: briefWork, permits: 3},
 }
 
 // schedule returns the requests of a Poisson process, for the window and its margins. The seed is fixed.

@@ -14,17 +14,18 @@ var replayText string
 // replayPage is what the template of the section on Redisson reads.
 type replayPage struct {
 	page
-	Redisson  string  // its version
-	RoundTrip float64 // in milliseconds
-	Runs      []replayRow
+	Redisson          string  // its version
+	RoundTrip         float64 // in milliseconds
+	Runs, ReplicaRuns []replayRow
 }
 
 // replayRow is the result of a replayJob.
 type replayRow struct {
-	Title         string
-	Player        player
-	Reads, Others tally   // of the requests that arrived in the measuring window
-	ServerCPU     float64 // per request of the whole schedule, in microseconds
+	Title           string
+	Player          player
+	Reads, Others   tally   // of the requests that arrived in the measuring window
+	Offered, Served float64 // per second, without reads
+	ServerCPU       float64 // per request of the whole schedule, in microseconds
 }
 
 // newReplayRow summarizes the outcomes of j, for which Redis used serverCPU microseconds.
@@ -41,6 +42,7 @@ func newReplayRow(j replayJob, outcomes []redisson.Outcome, serverCPU float64) r
 			r.Others.add(outcomes[i])
 		}
 	}
+	r.Offered, r.Served = float64(r.Others.offered)/j.Window.Seconds(), float64(len(r.Others.waits))/j.Window.Seconds()
 	return r
 }
 

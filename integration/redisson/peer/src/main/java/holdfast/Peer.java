@@ -62,7 +62,8 @@ public final class Peer {
 
   /**
    * Arguments: watchdog timeout in ms, sharded subscription mode, what a NameMapper puts before
-   * each name (empty: there is none), addresses (several: a cluster).
+   * each name (empty: there is none), addresses (several: a cluster). The property "replica" is the
+   * address of a single server's replica.
    */
   public static void main(String[] args) throws Exception {
     PrintStream out = new PrintStream(System.out, true, StandardCharsets.UTF_8);
@@ -76,6 +77,9 @@ public final class Peer {
         cluster.addNodeAddress(args[i]);
       }
       mapNames(config, cluster, args[2]);
+    } else if (System.getProperty("replica") != null) {
+      var servers = config.useMasterSlaveServers().setMasterAddress(args[3]).addSlaveAddress(System.getProperty("replica"));
+      mapNames(config, servers.setTimeout(REPLY_TIMEOUT_MS), args[2]);
     } else {
       // More waiting names than the 250 that the default has room for.
       var server = config.useSingleServer().setAddress(args[3]).setSubscriptionsPerConnection(100);

@@ -65,6 +65,8 @@ record Schedule(String name, int clients, int permits, long maxWait, long lease,
   private Runnable acquire(RedissonClient client, String kind) throws InterruptedException {
     return switch (kind) {
       case "Lock" -> acquire(client.getLock(name));
+      case "FairLock" -> acquire(client.getFairLock(name));
+      case "FencedLock" -> acquire(client.getFencedLock(name));
       case "ReadLock" -> acquire(client.getReadWriteLock(name).readLock());
       case "WriteLock" -> acquire(client.getReadWriteLock(name).writeLock());
       case "Semaphore" -> acquire(client.getSemaphore(name));
