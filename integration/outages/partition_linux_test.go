@@ -34,7 +34,7 @@ type partitionCase struct {
 	name     string
 	kind     topology.Kind
 	args     []string // of the servers
-	replicas int      // for WithReplicas; 0 omits it
+	replicas int      // for WithReplicas; 0 means WithoutReplicas
 	minority []string // servers and sentinels
 
 	minorityErr error // of an acquisition late in the partition; nil if that side keeps its holds and grants more
@@ -44,7 +44,7 @@ type partitionCase struct {
 
 var partitionCases = []partitionCase{
 	{
-		name: "default", kind: topology.Sentinel, minority: []string{"server-1", "sentinel-1"},
+		name: "without replicas", kind: topology.Sentinel, minority: []string{"server-1", "sentinel-1"},
 	},
 	{
 		name: "min-replicas-to-write", kind: topology.Sentinel, minority: []string{"server-1", "sentinel-1"},
@@ -64,7 +64,7 @@ var partitionCases = []partitionCase{
 		minorityErr: holdfast.ErrNotReplicated, majorityErr: holdfast.ErrNotReplicated, exclusive: true,
 	},
 	{
-		name: "default", kind: topology.Cluster, minority: []string{"node-1"},
+		name: "without replicas", kind: topology.Cluster, minority: []string{"node-1"},
 		minorityErr: holdfast.ErrUnavailable,
 	},
 	{
@@ -77,9 +77,9 @@ var partitionCases = []partitionCase{
 	},
 }
 
-// TestPartitions checks what docs/reliability.md says about a partition that lasts at least two leases, with clients on
-// both sides. It logs how long each lock had two holders. It runs alone, because starting its servers would delay the
-// calls that other tests time.
+// TestPartitions checks WithReplicas and WithoutReplicas in a partition that lasts at least two leases, with clients on
+// both sides. Package replicas checks the default. The test logs how long each lock had two holders. It runs alone,
+// because starting its servers would delay the calls that other tests time.
 func TestPartitions(t *testing.T) {
 	var running sync.WaitGroup // the cases mostly wait, so -parallel shouldn't limit them
 	for _, c := range partitionCases {
@@ -229,6 +229,8 @@ func (c partitionCase) connect(t *testing.T, top *topology.Topology, side *wire.
 	opts := []holdfast.Option{holdfast.WithLease(lease), holdfast.WithCommandTimeout(2 * timeout)}
 	if c.replicas > 0 {
 		opts = append(opts, holdfast.WithReplicas(c.replicas, timeout/2))
+	} else {
+		opts = append(opts, holdfast.WithoutReplicas())
 	}
 	client, err := holdfast.New(rdb, opts...)
 	require.NoError(t, err)

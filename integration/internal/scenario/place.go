@@ -115,7 +115,7 @@ func (p Place) Via(t testing.TB, l locktest.Link, opts ...holdfast.Option) Behin
 	})
 	t.Cleanup(func() { require.NoError(t, rdb.Close()) })
 	sent := &redistest.CommandCounter{}
-	rdb.AddHook(sent)
+	sent.Install(rdb)
 	c := p.client(t, rdb, l, opts...)
 	t.Cleanup(proxies.Cut) // before the client's Close, which would wait for a blocked read
 	return Behind{Client: c, Proxies: proxies, Sent: sent}

@@ -20,7 +20,7 @@ var setup = map[string]bool{"hello": true, "client": true, "auth": true, "select
 // Hooks run above the retries and redirections of go-redis, so a retried command counts once. The MULTI and EXEC of
 // a TxPipeline count like other commands. Pub/sub commands bypass hooks; count those at the server.
 //
-// Install it with AddHook. Several clients may share one counter. The zero value is ready to use and must not be
+// Add it with Install or AddHook. Several clients may share one counter. The zero value is ready to use and must not be
 // copied.
 type CommandCounter struct {
 	mu     sync.Mutex
@@ -28,6 +28,29 @@ type CommandCounter struct {
 }
 
 var _ redis.Hook = (*CommandCounter)(nil)
+
+// Install adds c to rdb, or to the nodes of a cluster client, which must be unused. Only their hooks see the commands that wait
+// for replicas. A redirected command then counts once for each node.
+func (c *CommandCounter) Install(rdb redis.UniversalClient) {
+	if cluster, ok := rdb.(*redis.ClusterClient); ok {
+		cluster.OnNewNode(func(node *redis.Client) { node.AddHook(nodeCounter{c}) })
+	} else {
+		rdb.AddHook(c)
+	}
+}
+
+// nodeCounter leaves out the commands with which a cluster client finds its nodes.
+type nodeCounter struct{ *CommandCounter }
+
+func (c nodeCounter) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	counted := c.CommandCounter.ProcessHook(next)
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		if cmd.Name() == "cluster" || cmd.Name() == "command" {
+			return next(ctx, cmd)
+		}
+		return counted(ctx, cmd)
+	}
+}
 
 // Count returns how often the named commands (lower case) were sent in total.
 func (c *CommandCounter) Count(names ...string) int64 {
