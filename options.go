@@ -174,7 +174,8 @@ func WithoutReplicas() Option {
 // WithReplicas makes an acquisition or renewal succeed only after n replicas acknowledge it. The client uses the Redis
 // command WAIT with n and timeout. Unlike the default, it never gives up on a silent replica, never waits for more than n,
 // and also covers rate limiters and quotas. Use it if two holders are worse than an outage, or to leave out a far replica.
-// If n covers every replica that can be promoted, a lock survives a failover, except [during a slot migration].
+// Only if n covers every replica does a lock survive each failover, except [during a slot migration]. WAIT can't tell replicas
+// apart, so any one that is left out can acknowledge in place of one that is promoted.
 //
 // An acquisition with too few acknowledgments is undone, except for the Allow of a quota or a rate limiter. The call
 // returns a [NotReplicatedError] at once, even if it is a blocking call. A renewal is retried until the lease expires.

@@ -362,9 +362,11 @@ func testRefusedSubscription(t *testing.T, given ...string) {
 	require.NoError(t, admin.ACLSetUser(t.Context(), "watcher", append(given, "on", ">pa55word", "+sentinel")...).Err())
 	url := fmt.Sprintf("redis+sentinel://%s,127.0.0.1:%d?master=%s&sentinel_username=watcher&sentinel_password=pa55word",
 		sentinel.SentinelAddr(), redistest.ReservePort(t), sentinel.MasterName())
+	waiting, client := clienttest.Open(t, url), clienttest.Open(t, url, holdfast.WithoutReplicas())
+	require.Equal(t, holdfast.CheckFailed, diagnose(t, waiting)["rights"].Status, "it waits for no replica")
+	sentinel.Master().StartReplica(t)
 	require.Equal(t, holdfast.CheckWarning, diagnose(t, clienttest.Open(t, url))["rights"].Status, "it follows a failover anyway")
 
-	client := clienttest.Open(t, url, holdfast.WithoutReplicas())
 	check := diagnose(t, client)["rights"]
 	require.Equal(t, holdfast.CheckFailed, check.Status)
 	require.ErrorIs(t, check.Err, holdfast.ErrDenied)

@@ -44,6 +44,7 @@ func TestACLDefaultForReplicas(t *testing.T) {
 		"no info":                   {lacks: []string{"info"}, hasReplica: true, advice: "grant +info"},
 		"no wait":                   {lacks: []string{"wait"}, hasReplica: true, wantErr: holdfast.ErrDenied},
 		"no wait, without replicas": {lacks: []string{"wait"}, advice: "grant +wait"},
+		"neither":                   {lacks: []string{"wait", "info"}, hasReplica: true, warns: true, advice: "grant +wait +info"},
 		"neither, without replicas": {lacks: []string{"wait", "info"}, warns: true, advice: "grant +wait +info"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -133,7 +133,7 @@ func (c checkup) run(ctx context.Context) ([]Check, error) {
 	})
 	all := slices.Concat(found...)
 	if c.thorough {
-		all = append(all, c.checkSentinels(ctx)...)
+		all = append(all, c.checkSentinels(ctx, probes[0])...)
 	}
 	if ctx.Err() != nil || task.IsClosed(c.svc.Tasks.Done()) {
 		return nil, c.interrupted(ctx, all)

@@ -20,7 +20,7 @@ const (
 
 	failoverRisk = "a failover can give a lock two holders"
 	useTokens    = "if the server can fail over, protect writes with fencing tokens"
-	withoutProof = ", so a partition of over 2 s can give a lock two holders"
+	withoutProof = ", so a manual failover or a partition of over 2 s can give a lock two holders"
 )
 
 // roster is a server's reply to INFO replication.
@@ -80,9 +80,9 @@ func (c checkup) checkReplicaRule(ctx context.Context, node redis.UniversalClien
 		if transport.LacksPermission(c.ask(ctx, node, "cluster", "nodes"), "cluster") {
 			check.addWarning(advised(Replicas, "CLUSTER NODES is denied"+withoutProof, "grant +cluster|nodes"))
 		}
-	} else if c.sentinels == nil && check.Status == OK {
+	} else if c.sentinels == nil { // no warning, because a managed server has no sentinels to ask
 		check.Detail += "; the client can't ask sentinels" + withoutProof
-		check.Advice = "if the server has sentinels, pass a redis+sentinel:// URL to Open"
+		check.Advice = cmp.Or(check.Advice, "if the server has sentinels, pass a redis+sentinel:// URL to Open")
 	}
 	return check
 }
@@ -114,5 +114,5 @@ func (c checkup) timeReplicas(ctx context.Context, key string, online int) Check
 		}
 	}
 	return advised(Replicas, fmt.Sprintf("a replica is far away: each grant waits %v for it", least.Round(time.Millisecond)),
-		"if that replica is never promoted, pass WithReplicas with the number of near replicas")
+		"if it is never promoted, let it replicate from a near replica, or see WithReplicas")
 }

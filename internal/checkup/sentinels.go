@@ -32,10 +32,11 @@ type sentinelAnswer struct {
 	refusal error  // of the subscription
 	// isViewDenied means that it denies the commands with which a client finds out whether a replica may be given up.
 	isViewDenied bool
+	downPeers    []string // the addresses of the other sentinels that it can't reach
 }
 
-// checkSentinels returns the failures of the sentinels in the URL.
-func (c checkup) checkSentinels(ctx context.Context) []Check {
+// checkSentinels returns the failures of the sentinels in the URL. key is one that the other checks have written.
+func (c checkup) checkSentinels(ctx context.Context, key string) []Check {
 	if c.sentinels == nil {
 		return nil
 	}
@@ -47,7 +48,7 @@ func (c checkup) checkSentinels(ctx context.Context) []Check {
 		answers[i].options = c.sentinels.Options(all[i])
 		return sentinel.Close()
 	})
-	return slices.Concat(checkAgreement(answers), c.checkSubscriptions(answers), checkViews(answers))
+	return slices.Concat(checkAgreement(answers), c.checkSubscriptions(answers, key), checkViews(answers), checkPeers(answers))
 }
 
 func (c checkup) askSentinel(ctx context.Context, sentinel *redis.SentinelClient) (answer sentinelAnswer) {
@@ -68,8 +69,13 @@ func (c checkup) askSentinel(ctx context.Context, sentinel *redis.SentinelClient
 		answer.refusal = refusal
 	}
 	if c.transport.ReplicaMode() == transport.KnownReplicas {
-		_, err = query(ctx, c, func(ctx context.Context) (replicas.View, error) { return c.sentinels.Ask(ctx, sentinel) })
+		view, err := query(ctx, c, func(ctx context.Context) (replicas.View, error) { return c.sentinels.Ask(ctx, sentinel) })
 		answer.isViewDenied = transport.Unsupported(err, "sentinel")
+		for _, peer := range view.Peers {
+			if peer.IsDown {
+				answer.downPeers = append(answer.downPeers, peer.Addr)
+			}
+		}
 	}
 	return answer
 }
@@ -96,7 +102,7 @@ func (a sentinelAnswer) grantAdvice(rules string) string {
 
 // checkSubscriptions warns if a sentinel refuses to announce a failover. A client leaves the old primary anyway once a replica
 // stops acknowledging, unless it waits for none.
-func (c checkup) checkSubscriptions(all []sentinelAnswer) []Check {
+func (c checkup) checkSubscriptions(all []sentinelAnswer, key string) []Check {
 	addrs, first := refusing(all, func(a sentinelAnswer) bool { return a.refusal != nil })
 	if addrs == "" {
 		return nil
@@ -108,7 +114,7 @@ func (c checkup) checkSubscriptions(all []sentinelAnswer) []Check {
 		rules += ", with " + channels + " unless ACL LIST shows &* for that user"
 	}
 	detail, advice := "the subscription to failovers is refused at the sentinel "+addrs, first.grantAdvice(rules)+"; then restart the clients"
-	if c.transport.ReplicaMode() != transport.NoReplicas {
+	if c.svc.Runner.Server(key).Need() > 0 {
 		return []Check{advised(Rights, detail+", so clients notice a failover later", advice)}
 	}
 	err := fmt.Errorf("%w: %s, so after a failover a lock can have two holders: %w", errs.ErrDenied, detail, first.refusal)
@@ -123,6 +129,17 @@ func checkViews(all []sentinelAnswer) []Check {
 	}
 	return []Check{advised(Replicas, "SENTINEL MASTER or SENTINEL SENTINELS is denied at the sentinel "+addrs+withoutProof,
 		first.grantAdvice("+sentinel|master +sentinel|sentinels"))}
+}
+
+// checkPeers warns if a sentinel knows another that is down. Sentinels never forget each other, and all count toward a majority.
+func checkPeers(all []sentinelAnswer) []Check {
+	addrs, first := refusing(all, func(a sentinelAnswer) bool { return len(a.downPeers) > 0 })
+	if addrs == "" {
+		return nil
+	}
+	return []Check{advised(Replicas,
+		fmt.Sprintf("the sentinel %s can't reach the sentinels %q, so a further failure may leave no majority, and stop all grants", addrs, first.downPeers),
+		"start those sentinels; if they are gone for good, run SENTINEL RESET on each of the others, 30 s apart")}
 }
 
 // checkAgreement fails if the sentinels name different primaries. A client believes the first sentinel that answers, so the

@@ -2,6 +2,7 @@ package numbered
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -39,7 +40,9 @@ func (q *queue) send(turn *throttle.Turn, ops []*pendingOp, batches []Batch) boo
 			c.sentAt = reply.SentAt
 		}
 		rec, ok := parseRecord(reply.Val)
-		if ok && (reply.Err == nil || reply.Unconfirmed) {
+		closed := q.client.cfg.Tasks.Context().Err() != nil
+		// A closed client can't wait until a silent replica is given up, so it undoes the grants.
+		if ok && (reply.Err == nil || reply.Unconfirmed || closed && errors.Is(reply.Err, script.ErrSilentReplica)) {
 			c.maybeRan = c.maybeRan || reply.Resent
 			q.client.cfg.Runner.Clocks.Observe(q.key, rec.now, reply.SentAt, received)
 			q.backoff = 0
@@ -53,7 +56,6 @@ func (q *queue) send(turn *throttle.Turn, ops []*pendingOp, batches []Batch) boo
 		}
 		c.maybeRan = c.maybeRan || reply.MaybeRan || reply.PartiallyRan
 		q.setLastErr(reply.Err)
-		closed := q.client.cfg.Tasks.Context().Err() != nil
 		switch {
 		case reply.Err == nil:
 			c.fail(fmt.Errorf("%w: unexpected reply %v from a numbered script", errs.ErrDenied, reply.Val))

@@ -41,6 +41,8 @@ const (
 	staleTime = MaxWait + MaxWait/2
 	// relapseTime is how long a doubt may outlast its latest shortfall, although grants are acknowledged. See OnAcknowledged.
 	relapseTime = 3 * time.Second
+	// stallTime is the duration of a WAIT from which the primary itself must have stalled. Redis ends a WAIT up to 100 ms late.
+	stallTime = MaxWait + 200*time.Millisecond
 )
 
 // shortfall is an observation of fewer replicas than the need.
@@ -52,11 +54,12 @@ type shortfall struct {
 // doubt is the data of the state Doubting.
 type doubt struct {
 	// shortfalls has the first observation of each number of replicas. Those numbers fall from one element to the next.
-	shortfalls   []shortfall
-	latest       time.Time // when the latest observation began
-	seenAt       time.Time // when the latest observation ended
-	hasRecovered bool      // a grant has been acknowledged since then
-	hasInquiry   bool      // see StartInquiry; it outlasts the state
+	shortfalls    []shortfall
+	latest        time.Time // when the latest observation began
+	seenAt        time.Time // when the latest observation ended
+	hasRecovered  bool      // a grant has been acknowledged since then
+	blamesReplica bool      // a shortfall can't be explained by a stall of the primary
+	hasInquiry    bool      // see StartInquiry; it outlasts the state
 }
 
 // OnShortfall records that only acks replicas have acknowledged a WAIT.
@@ -79,6 +82,9 @@ func (r *Rule) onShortfallLocked(s shortfall) {
 		d.seenAt = s.ended
 	}
 	d.hasRecovered = false
+	// After a stall, Redis ends a WAIT before it reads the acknowledgments.
+	mayBeStall := s.acks == 0 && (r.need > 1 || s.ended.Sub(s.began) >= stallTime)
+	d.blamesReplica = d.blamesReplica || !mayBeStall
 	if n := len(d.shortfalls); n == 0 || s.acks < d.shortfalls[n-1].acks {
 		d.shortfalls = append(d.shortfalls, s)
 	}
@@ -101,6 +107,8 @@ func (r *Rule) OnAcknowledged(acks int, sentAt time.Time) {
 			r.endDoubtLocked()
 		}
 	case sentAt.Before(d.latest):
+	case !d.blamesReplica:
+		r.endDoubtLocked()
 	case r.relapses.isChronic(sentAt, r.count.roster()) && sentAt.Sub(d.latest) < relapseTime:
 		d.hasRecovered = true
 	default:

@@ -266,6 +266,22 @@ func TestReplicaThatKeepsRecoveringJustInTimeIsGivenUp(t *testing.T) {
 	b.is(Steady, 0)
 }
 
+func TestStallsOfThePrimaryAreNoRelapsesOfItsReplicas(t *testing.T) {
+	for _, c := range []struct {
+		lags  []int
+		stall time.Duration
+	}{{[]int{0}, stallTime}, {[]int{0, 0}, MaxWait}} {
+		b := newBench(t, c.lags...)
+		for range 2 * chronicAfter {
+			sentAt := b.now
+			b.pass(c.stall)
+			b.OnShortfall(0, sentAt, b.now)
+			b.OnAcknowledged(len(c.lags), b.now)
+			b.is(Steady, len(c.lags))
+		}
+	}
+}
+
 func TestOneInquiryRunsUntilTheClientRests(t *testing.T) {
 	b := newBench(t, 0)
 	require.False(t, b.StartInquiry())

@@ -50,6 +50,20 @@ func TestVerdictOfSentinels(t *testing.T) {
 	}
 }
 
+func TestOnlyASentinelOfTheSameDeploymentVetoes(t *testing.T) {
+	verdict := func(peerOfC string, configured ...string) Verdict {
+		alive := Instance{Addr: "p", HeardAt: after}
+		views := Views{
+			"a": {AskedAt: after, Primary: alive, Peers: []Instance{{Addr: "b"}, {Addr: "c"}}},
+			"b": {AskedAt: after, Primary: alive, Peers: []Instance{{Addr: "a"}, {Addr: "c"}}},
+			"c": {AskedAt: after, Primary: Instance{Addr: "q"}, Peers: []Instance{{Addr: peerOfC}}},
+		}
+		views.DropStrangers("p", configured)
+		return views.Judge("p", shortfallAt)
+	}
+	require.Equal(t, []Verdict{Replaced, Replaced, Probable}, []Verdict{verdict("b"), verdict("x", "c"), verdict("x")})
+}
+
 func TestSentinelThatAwaitsAnAnswerHasNotHeard(t *testing.T) {
 	fields := map[string]string{"ip": "::1", "port": "1", "flags": "master", "last-ok-ping-reply": "9", "last-ping-sent": "0"}
 	require.Equal(t, Instance{Addr: "[::1]:1", HeardAt: after.Add(-10 * time.Millisecond)}, ParseView(after, fields, nil).Primary)

@@ -48,7 +48,7 @@ func (t *Transport) probe(ctx context.Context, s *server, key string, need int) 
 		s.rule.TurnOff(time.Now(), Redact(err))
 		s.rule.OnProbeFailed(time.Now())
 	case mayConcernCommand(err) && !isUpstreamOutage(err):
-		s.rule.OnProbeRefused(time.Now(), t.shownReplicas(ctx, s), Redact(err))
+		s.rule.OnProbeRefused(time.Now(), t.shownReplicas(t.cfg.Tasks.Context(), s), Redact(err))
 	default:
 		s.rule.OnProbeFailed(time.Now())
 		return errProbeFailed{err}

@@ -82,9 +82,10 @@ func (t *Transport) targetOf(s *server, b *batch) *server {
 func exec(ctx context.Context, pipe redis.Pipeliner, cmds []redis.Cmder) {
 	_ = pipe.BatchProcess(ctx, cmds...) // only queues them
 	_, err := pipe.Exec(ctx)
+	isBlocked := err != nil && !slices.ContainsFunc(cmds, hasFailed)
 	for _, cmd := range cmds {
 		switch script, ok := cmd.(*command); {
-		case !ok && len(cmds) == 1 && cmd.Err() == nil, ok && cmd.Err() == nil && script.Val() == nil:
+		case !ok && isBlocked, ok && cmd.Err() == nil && script.Val() == nil:
 			cmd.SetErr(err)
 		case ok && script.Val() != nil && errors.Is(mapConnectTimeout(cmd.Err()), errNoConnection):
 			cmd.SetErr(nil)
@@ -107,7 +108,6 @@ func execReads(ctx context.Context, pipe redis.Pipeliner, cmds []redis.Cmder) bo
 		cmd.SetErr(nil) // of an earlier attempt
 	}
 	_ = pipe.BatchProcess(ctx, cmds...) // only queues them
-	hasFailed := func(cmd redis.Cmder) bool { return cmd.Err() != nil }
 	if _, err := pipe.Exec(ctx); err != nil && !slices.ContainsFunc(cmds, hasFailed) {
 		for _, cmd := range cmds {
 			cmd.SetErr(err)
@@ -116,3 +116,5 @@ func execReads(ctx context.Context, pipe redis.Pipeliner, cmds []redis.Cmder) bo
 	}
 	return true
 }
+
+func hasFailed(cmd redis.Cmder) bool { return cmd.Err() != nil }

@@ -2,11 +2,14 @@ package primitives
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
@@ -109,6 +112,48 @@ func TestIdleClientKeepsAReplicaThatIsBack(t *testing.T) {
 		replica.Reconnect()
 		time.Sleep(2 * giveUpTime)
 		require.Empty(s, s.logged(replicaGivenUp))
+	})
+}
+
+func TestCloseDuringAPauseReturnsThePermits(t *testing.T) {
+	play(t, func(s scene) {
+		replica, c := s.Servers[0].AddReplica(bubble.Instant), s.client("app")
+		require.True(s, must(c.Semaphore("n").TrySetPermits(s.Ctx, 2)))
+		require.NoError(s, c.Lock("before").Do(s.Ctx, nothing))
+		replica.CutOff()
+		require.Error(s, c.Semaphore("n").Acquire(s.timeout(100*time.Millisecond), 1))
+		require.NoError(s, c.Close())
+		require.EqualValues(s, 2, must(s.Connect().Semaphore("n").Available(s.Ctx)))
+	})
+}
+
+// breaker is a hook that blocks pipelines while it is open, as a circuit breaker does.
+type breaker struct {
+	redistest.CommandCounter
+	isOpen atomic.Bool
+}
+
+func (b *breaker) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		if b.isOpen.Load() && slices.ContainsFunc(cmds, func(cmd redis.Cmder) bool { return cmd.Name() == "wait" }) {
+			return errors.New("the circuit is open")
+		}
+		return next(ctx, cmds)
+	}
+}
+
+func TestHookThatBlocksAGrantDoesNotMakeTheReplicaSilent(t *testing.T) {
+	play(t, func(s scene) {
+		var hook breaker
+		replica, rdb := s.Servers[0].AddReplica(bubble.Instant), s.Dial(0, bubble.RoundTrip)
+		rdb.AddHook(&hook)
+		c := s.Client(rdb)
+		require.NoError(s, c.Lock("before").Do(s.Ctx, nothing))
+		hook.isOpen.Store(true)
+		require.Error(s, c.Lock("during").Do(s.timeout(2*giveUpTime), nothing))
+		hook.isOpen.Store(false)
+		replica.CutOff()
+		require.ErrorContains(s, c.Lock("after").Do(s.timeout(time.Second), nothing), replicaIsSilent)
 	})
 }
 
