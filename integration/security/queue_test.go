@@ -30,6 +30,9 @@ const queueWarning = "the queue of waiting clients is denied"
 func beforeQueue(t *testing.T) map[string]permissions {
 	rows := readRows(t, "testdata/acl_bdda5fd.md")
 	maps.Copy(rows, readRows(t, "testdata/acl_67c073e.md"))
+	election := rows["Election"]
+	election.commands = append(election.commands, "set") // for its tokens, as the upgrade steps say
+	rows["Election"] = election
 	return rows
 }
 
@@ -111,6 +114,7 @@ type fleet struct {
 func newFleet(t *testing.T, r permissions) *fleet {
 	name := strings.ReplaceAll(t.Name(), "/", "-")
 	f := &fleet{prefix: name + ":", logs: make(map[*holdfast.Client]*logBuffer)}
+	r.commands = slices.Concat(r.commands, documented(t)[replicasRow].commands)
 	url := r.user(t, name, f.prefix)
 	opts := []holdfast.Option{holdfast.WithPrefix(f.prefix), holdfast.WithoutReports(), holdfast.WithPollFallback(200 * time.Millisecond)}
 	f.admin = open(t, redistest.For(t).URL(), opts...)

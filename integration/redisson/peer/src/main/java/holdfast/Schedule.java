@@ -66,12 +66,21 @@ record Schedule(String name, int clients, int permits, long maxWait, long lease,
     return switch (kind) {
       case "Lock" -> acquire(client.getLock(name));
       case "FairLock" -> acquire(client.getFairLock(name));
-      case "FencedLock" -> acquire(client.getFencedLock(name));
+      case "FencedLock" -> acquire(fencedLock(client));
       case "ReadLock" -> acquire(client.getReadWriteLock(name).readLock());
       case "WriteLock" -> acquire(client.getReadWriteLock(name).writeLock());
       case "Semaphore" -> acquire(client.getSemaphore(name));
       default -> throw new IllegalArgumentException("unknown kind " + kind);
     };
+  }
+
+  /** Uses reflection, because the peer is also compiled for a Redisson without fenced locks. */
+  private RLock fencedLock(RedissonClient client) {
+    try {
+      return (RLock) RedissonClient.class.getMethod("getFencedLock", String.class).invoke(client, name);
+    } catch (ReflectiveOperationException e) {
+      throw new IllegalStateException("can't get a fenced lock from this Redisson", e);
+    }
   }
 
   private Runnable acquire(RLock lock) throws InterruptedException {
