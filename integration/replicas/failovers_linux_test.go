@@ -9,11 +9,14 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
@@ -28,7 +31,8 @@ const (
 	replicationDelay = 100 * time.Millisecond
 )
 
-// A collector keeps acquiring new names, and releases none.
+// A collector keeps acquiring new names, and releases none. Its leases outlast the test, so a hold that a failover has lost
+// is still in use however late it is judged.
 type collector struct {
 	client
 	stop func()
@@ -44,7 +48,7 @@ func (d *deployment) collect(c client, label string) *collector {
 	for caller := range 2 {
 		callers.Go(func() {
 			for i := 0; ctx.Err() == nil; i++ {
-				h, err := c.FencedLock(fmt.Sprint(tag, label, "-", caller, "-", i)).TryLock(context.WithoutCancel(ctx))
+				h, err := c.FencedLock(fmt.Sprint(tag, label, "-", caller, "-", i)).TryLock(context.WithoutCancel(ctx), holdfast.Lease(time.Hour))
 				if err == nil {
 					col.mu.Lock()
 					col.holds = append(col.holds, h)
@@ -65,27 +69,27 @@ func (col *collector) collected() []*holdfast.Hold {
 	return slices.Clone(col.holds)
 }
 
-// secondHolders returns how many of the collected names a client of the new primary acquires while they are held. It requires
-// a larger token for each.
-func (d *deployment) secondHolders(col *collector, rival client) (n int) {
+// secondHolders returns how many of the collected names a client of the new primary acquires. It requires a larger token for each.
+func (d *deployment) secondHolders(col *collector, rival client) int64 {
+	var n atomic.Int64
+	var calls errgroup.Group
+	calls.SetLimit(32)
 	for _, first := range col.collected() {
-		var second *holdfast.Hold
-		d.must(redistest.Retry(d.ctx, func() (err error) {
-			if second, err = rival.FencedLock(first.Name()).TryLock(d.ctx); errors.Is(err, holdfast.ErrNotAcquired) {
-				return nil
-			}
-			return err
-		}))
-		if second == nil {
-			continue
-		}
-		if first.Context().Err() == nil {
-			n++
-		}
-		require.Greater(d.t, second.Token(), first.Token())
-		d.must(second.Unlock(d.ctx))
+		calls.Go(func() error {
+			return redistest.Retry(d.ctx, func() error {
+				second, err := rival.FencedLock(first.Name()).TryLock(d.ctx)
+				if err == nil {
+					n.Add(1)
+					assert.Greater(d.t, second.Token(), first.Token())
+				} else if errors.Is(err, holdfast.ErrNotAcquired) {
+					return nil
+				}
+				return err
+			})
+		})
 	}
-	return n
+	d.must(calls.Wait())
+	return n.Load()
 }
 
 // trial has a client with the default and a control, which both collect holds.
@@ -236,11 +240,12 @@ func TestPartition(t *testing.T) {
 				connect := d.opens(d.url())
 				tr := d.begin(connect)
 				rival := d.onMajoritySide()
+				renewed, err := connect(holdfast.WithLease(3 * downAfter)).Lock(tag + "renewed").Lock(d.ctx)
+				d.must(err)
 
 				d.must(d.network.Split())
 				mend := func() error { return nil }
 				if sides != "clients that reach both sides" {
-					var err error
 					mend, err = wire.LoseRepliesTo("127.0.0.1", d.network.Majority.Ports...)
 					d.must(err)
 				}
@@ -250,6 +255,8 @@ func TestPartition(t *testing.T) {
 				pause(3 * time.Second)
 				if sides != "clients on one side" {
 					tr.judge(rival)
+					d.must(redistest.Retry(d.ctx, func() error { return rival.Lock(renewed.Name()).Do(d.ctx, nothing) }))
+					require.Error(t, renewed.Context().Err(), "the primary that is cut off keeps its holder alive")
 				}
 				d.must(errors.Join(mend(), d.network.Heal()))
 				tr.requireService()

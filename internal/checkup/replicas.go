@@ -114,5 +114,5 @@ func (c checkup) timeReplicas(ctx context.Context, key string, online int) Check
 		}
 	}
 	return advised(Replicas, fmt.Sprintf("a replica is far away: each grant waits %v for it", least.Round(time.Millisecond)),
-		"if it is never promoted, let it replicate from a near replica, or see WithReplicas")
+		"if it is never promoted, WithReplicas with the number of near replicas is faster, but less safe")
 }

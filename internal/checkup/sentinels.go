@@ -114,11 +114,17 @@ func (c checkup) checkSubscriptions(all []sentinelAnswer, key string) []Check {
 		rules += ", with " + channels + " unless ACL LIST shows &* for that user"
 	}
 	detail, advice := "the subscription to failovers is refused at the sentinel "+addrs, first.grantAdvice(rules)+"; then restart the clients"
-	if c.svc.Runner.Server(key).Need() > 0 {
+	if c.waitsForReplicas(key) {
 		return []Check{advised(Rights, detail+", so clients notice a failover later", advice)}
 	}
 	err := fmt.Errorf("%w: %s, so after a failover a lock can have two holders: %w", errs.ErrDenied, detail, first.refusal)
 	return []Check{problem(Rights, Failed, err, advice)}
+}
+
+// waitsForReplicas is false only if the client is known to wait for none.
+func (c checkup) waitsForReplicas(key string) bool {
+	isUncounted := c.transport.ReplicaMode() == transport.KnownReplicas && c.transport.ReplicaStatus(key).State == replicas.Uncounted
+	return isUncounted || c.svc.Runner.Server(key).Need() > 0
 }
 
 // checkViews warns if a sentinel doesn't say when it last heard from the primary.

@@ -58,7 +58,7 @@ type doubt struct {
 	latest        time.Time // when the latest observation began
 	seenAt        time.Time // when the latest observation ended
 	hasRecovered  bool      // a grant has been acknowledged since then
-	blamesReplica bool      // a shortfall can't be explained by a stall of the primary
+	blamesReplica bool      // the timeout of a WAIT can't be explained by a stall of the primary
 	hasInquiry    bool      // see StartInquiry; it outlasts the state
 }
 
@@ -68,6 +68,9 @@ func (r *Rule) OnShortfall(acks int, sentAt, repliedAt time.Time) {
 	defer r.unlock()
 	if acks < r.need { // otherwise it was sent before the need was lowered
 		r.onShortfallLocked(shortfall{acks: acks, began: sentAt, ended: repliedAt})
+		// After a stall, Redis ends a WAIT before it reads the acknowledgments.
+		mayBeStall := acks == 0 && (r.need > 1 || repliedAt.Sub(sentAt) >= stallTime)
+		r.doubt.blamesReplica = r.doubt.blamesReplica || !mayBeStall
 	}
 }
 
@@ -82,9 +85,6 @@ func (r *Rule) onShortfallLocked(s shortfall) {
 		d.seenAt = s.ended
 	}
 	d.hasRecovered = false
-	// After a stall, Redis ends a WAIT before it reads the acknowledgments.
-	mayBeStall := s.acks == 0 && (r.need > 1 || s.ended.Sub(s.began) >= stallTime)
-	d.blamesReplica = d.blamesReplica || !mayBeStall
 	if n := len(d.shortfalls); n == 0 || s.acks < d.shortfalls[n-1].acks {
 		d.shortfalls = append(d.shortfalls, s)
 	}

@@ -1,7 +1,6 @@
 package replicas
 
 import (
-	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -60,23 +59,22 @@ func parseInstance(askedAt time.Time, fields map[string]string) Instance {
 // Views has the latest view of each sentinel that answers, by the address at which it was asked.
 type Views map[string]View
 
-// DropStrangers removes the views of sentinels that belong to another deployment, which can reuse both the address of a former
-// peer and the master's name. A stranger isn't among the configured addresses, and names another primary than addr. It also lists none
-// of the sentinels that name addr, and none of their peers.
-func (views Views) DropStrangers(addr string, configured []string) {
-	family := make(map[string]bool)
+// MuteStrangers empties the views of sentinels that belong to another deployment, which can reuse both the address of a former
+// peer and the master's name. They then neither veto nor count as witnesses. A sentinel that names another primary than addr
+// is a stranger, unless its address is configured, or it lists a sentinel that names addr.
+func (views Views) MuteStrangers(addr string, configured []string) {
+	own := make(map[string]bool)
 	for at, v := range views {
 		if v.Primary.Addr == addr {
-			family[at] = true
-			for _, peer := range v.Peers {
-				family[peer.Addr] = true
-			}
+			own[at] = true
 		}
 	}
-	maps.DeleteFunc(views, func(at string, v View) bool {
-		return len(family) > 0 && v.Primary.Addr != addr && !slices.Contains(configured, at) &&
-			!slices.ContainsFunc(v.Peers, func(peer Instance) bool { return family[peer.Addr] })
-	})
+	for at, v := range views {
+		listsOwn := slices.ContainsFunc(v.Peers, func(peer Instance) bool { return own[peer.Addr] })
+		if len(own) > 0 && !own[at] && !listsOwn && !slices.Contains(configured, at) {
+			views[at] = View{AskedAt: v.AskedAt, Epoch: -1}
+		}
+	}
 }
 
 // Judge returns the verdict of the sentinels on the primary at addr.

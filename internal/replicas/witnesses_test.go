@@ -50,18 +50,25 @@ func TestVerdictOfSentinels(t *testing.T) {
 	}
 }
 
-func TestOnlyASentinelOfTheSameDeploymentVetoes(t *testing.T) {
-	verdict := func(peerOfC string, configured ...string) Verdict {
-		alive := Instance{Addr: "p", HeardAt: after}
-		views := Views{
-			"a": {AskedAt: after, Primary: alive, Peers: []Instance{{Addr: "b"}, {Addr: "c"}}},
-			"b": {AskedAt: after, Primary: alive, Peers: []Instance{{Addr: "a"}, {Addr: "c"}}},
-			"c": {AskedAt: after, Primary: Instance{Addr: "q"}, Peers: []Instance{{Addr: peerOfC}}},
+func TestSentinelOfAnotherDeploymentIsNeitherVetoNorWitness(t *testing.T) {
+	alive := Instance{Addr: "p", HeardAt: after}
+	view := func(primary Instance, peers ...string) View {
+		v := View{AskedAt: after, Primary: primary}
+		for _, peer := range peers {
+			v.Peers = append(v.Peers, Instance{Addr: peer, HeardAt: after})
 		}
-		views.DropStrangers("p", configured)
+		return v
+	}
+	verdict := func(views Views, configured ...string) Verdict {
+		views.MuteStrangers("p", configured)
 		return views.Judge("p", shortfallAt)
 	}
-	require.Equal(t, []Verdict{Replaced, Replaced, Probable}, []Verdict{verdict("b"), verdict("x", "c"), verdict("x")})
+	a, b, other := view(alive, "b", "c"), view(alive, "a", "c"), Instance{Addr: "q"}
+	require.Equal(t, Replaced, verdict(Views{"a": a, "b": b, "c": view(other, "a", "b")}))
+	require.Equal(t, Replaced, verdict(Views{"a": a, "b": b, "c": view(other, "x")}, "c"))
+	require.Equal(t, Confirmed, verdict(Views{"a": a, "b": b, "c": view(other, "x"), "x": view(other, "c")}))
+	a.Peers[0].HeardAt = before
+	require.Equal(t, Unconfirmed, verdict(Views{"a": a, "c": view(other, "x")}), "a is cut off")
 }
 
 func TestSentinelThatAwaitsAnAnswerHasNotHeard(t *testing.T) {

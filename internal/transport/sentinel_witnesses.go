@@ -202,7 +202,7 @@ func (p *sentinelPoll) judge(context.Context) replicas.Judge {
 	}
 	return func(since time.Time) replicas.Verdict {
 		if primary := p.sentinels.primary.Load(); primary != nil {
-			views.DropStrangers(*primary, p.sentinels.Addrs)
+			views.MuteStrangers(*primary, p.sentinels.Addrs)
 			return views.Judge(*primary, since)
 		}
 		return replicas.Unconfirmed
