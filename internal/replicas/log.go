@@ -1,6 +1,10 @@
 package replicas
 
-import "github.com/holdfast-go/holdfast/internal/repeat"
+import (
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/repeat"
+)
 
 // The client's logger only queues a record, so these may be called under the mutex.
 
@@ -16,4 +20,16 @@ func (r *Rule) logRaised() {
 func (r *Rule) logOff(cause error) {
 	r.log.WarnContext(repeat.Once(""), "holdfast: can't wait for replicas; if the server has any, a failover can give a lock two holders",
 		"cause", cause, "advice", "allow this user WAIT and INFO, or pass WithoutReplicas")
+}
+
+// LongPause is the duration from which a pause is logged.
+const LongPause = 10 * time.Second
+
+// LogLongPause logs why the witnesses don't let the rule give up on a replica.
+func (r *Rule) LogLongPause(verdict Verdict) {
+	cause := "too few sentinels, or primaries of the cluster, have heard from the primary"
+	if verdict == Replaced {
+		cause = "a failover is in progress, or another primary is named"
+	}
+	r.log.WarnContext(repeat.Usually(), "holdfast: a replica is silent and can't be given up, so nothing is granted or renewed", "cause", cause)
 }

@@ -23,6 +23,8 @@ type View struct {
 // An Instance is a primary or a sentinel, as a sentinel sees it.
 type Instance struct {
 	Addr string
+	// RunID identifies its process. It is empty for seconds after a failover.
+	RunID string
 	// HeardAt is a time at or after which it last answered a ping. It is zero while a ping awaits its answer, because a
 	// sentinel reports its own start, or a failover, as the last answer of an instance that has never answered.
 	HeardAt       time.Time
@@ -47,6 +49,7 @@ func parseInstance(askedAt time.Time, fields map[string]string) Instance {
 	flags := strings.Split(fields["flags"], ",")
 	i := Instance{
 		Addr:          net.JoinHostPort(fields["ip"], fields["port"]),
+		RunID:         fields["runid"],
 		IsDown:        slices.Contains(flags, "s_down"),
 		IsFailingOver: slices.Contains(flags, "failover_in_progress"),
 	}
@@ -58,6 +61,22 @@ func parseInstance(askedAt time.Time, fields map[string]string) Instance {
 
 // Views has the latest view of each sentinel that answers, by the address at which it was asked.
 type Views map[string]View
+
+// Respell gives addr to the primary of each view that names the same process by another address, such as its host name.
+func (views Views) Respell(addr string) {
+	runIDs := make(map[string]bool)
+	for _, v := range views {
+		if v.Primary.Addr == addr && v.Primary.RunID != "" {
+			runIDs[v.Primary.RunID] = true
+		}
+	}
+	for at, v := range views {
+		if runIDs[v.Primary.RunID] {
+			v.Primary.Addr = addr
+			views[at] = v
+		}
+	}
+}
 
 // MuteStrangers empties the views of sentinels that belong to another deployment, which can reuse both the address of a former
 // peer and the master's name. They then neither veto nor count as witnesses. A sentinel that names another primary than addr

@@ -71,6 +71,17 @@ func TestSentinelOfAnotherDeploymentIsNeitherVetoNorWitness(t *testing.T) {
 	require.Equal(t, Unconfirmed, verdict(Views{"a": a, "c": view(other, "x")}), "a is cut off")
 }
 
+func TestOnlyARunIDShowsThatTwoAddressesAreOnePrimary(t *testing.T) {
+	for runIDs, want := range map[[2]string]Verdict{{"1", "1"}: Confirmed, {"1", "2"}: Replaced, {"1", ""}: Replaced, {"", ""}: Replaced} {
+		views := Views{
+			"a": {AskedAt: after, Primary: Instance{Addr: "ip", RunID: runIDs[0], HeardAt: after}, Peers: []Instance{{Addr: "b"}}},
+			"b": {AskedAt: after, Primary: Instance{Addr: "host", RunID: runIDs[1], HeardAt: after}, Peers: []Instance{{Addr: "a"}}},
+		}
+		views.Respell("ip")
+		require.Equal(t, want, views.Judge("ip", shortfallAt), runIDs)
+	}
+}
+
 func TestSentinelThatAwaitsAnAnswerHasNotHeard(t *testing.T) {
 	fields := map[string]string{"ip": "::1", "port": "1", "flags": "master", "last-ok-ping-reply": "9", "last-ping-sent": "0"}
 	require.Equal(t, Instance{Addr: "[::1]:1", HeardAt: after.Add(-10 * time.Millisecond)}, ParseView(after, fields, nil).Primary)

@@ -82,13 +82,13 @@ func (s *server) Err() error {
 	return s.replicaErr()
 }
 
-// repliedLocked records a reply to a batch that was sent at sentAt.
-func (s *server) repliedLocked(now, sentAt time.Time) {
+// repliedLocked records a reply to b. A WAIT that has timed out is no progress, however many calls wait.
+func (s *server) repliedLocked(now time.Time, b *batch) {
 	callsWait := s.isBackloggedLocked(now, plain) || s.isBackloggedLocked(now, replicated) || s.isBackloggedLocked(now, readOnly)
 	for _, gate := range s.gates {
-		callsWait = gate.Replied(now, now.Sub(sentAt)) || callsWait
+		callsWait = gate.Replied(now, now.Sub(b.sentAt)) || callsWait
 	}
-	if callsWait {
+	if r := b.replication; callsWait && (r == nil || r.acks >= r.need) {
 		s.movedAt = now
 	}
 }

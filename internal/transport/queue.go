@@ -243,7 +243,7 @@ func (s *server) finish(b *batch) {
 		c.roundTrip = script.NextRoundTrip(c.roundTrip, c.latestRoundTrip)
 		s.conns.handshakes.replied(now, c, s.batches.inFlight()+s.batches.waiting() == 0)
 		s.settleAfterStallLocked(now, c.latestRoundTrip)
-		s.repliedLocked(now, b.sentAt)
+		s.repliedLocked(now, b)
 	}
 	s.conns.hasFailed = err != nil && !IsReply(err)
 	if !s.conns.hasFailed {

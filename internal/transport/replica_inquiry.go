@@ -59,6 +59,7 @@ func (t *Transport) inquire(ctx context.Context, s *server, key string) {
 		w = &clusterWitnesses{transport: t, server: s, key: key, began: time.Now()}
 	}
 	defer w.close()
+	began, isLogged := time.Now(), false
 	for pause := time.Duration(0); task.Sleep(pause, ctx.Done()) && s.rule.ContinueInquiry(time.Now()); {
 		pause = inquiryTick
 		judge := w.judge(ctx)
@@ -70,6 +71,10 @@ func (t *Transport) inquire(ctx context.Context, s *server, key string) {
 			t.followPrimary(s)
 		}
 		if !s.rule.MayLower(time.Now(), judge) {
+			if verdict := judge(began); !isLogged && verdict < replicas.Probable && time.Since(began) >= replicas.LongPause {
+				s.rule.LogLongPause(verdict)
+				isLogged = true
+			}
 			continue
 		}
 		if s.rule.IsStale(time.Now()) && !t.isStillShort(ctx, s, key) {

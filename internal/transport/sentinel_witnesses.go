@@ -202,6 +202,7 @@ func (p *sentinelPoll) judge(context.Context) replicas.Judge {
 	}
 	return func(since time.Time) replicas.Verdict {
 		if primary := p.sentinels.primary.Load(); primary != nil {
+			views.Respell(*primary)
 			views.MuteStrangers(*primary, p.sentinels.Addrs)
 			return views.Judge(*primary, since)
 		}

@@ -127,6 +127,16 @@ func TestCloseDuringAPauseReturnsThePermits(t *testing.T) {
 	})
 }
 
+func TestRepliesWithoutAnAcknowledgmentDoNotProlongShutdown(t *testing.T) {
+	play(t, func(s scene) {
+		replica, c := s.Servers[0].AddReplica(bubble.Instant), s.client("app", holdfast.WithCommandTimeout(time.Second))
+		require.NoError(s, c.Lock("before").Do(s.Ctx, nothing))
+		replica.CutOff()
+		require.Error(s, c.Semaphore("n").WithDefault(1).Acquire(s.timeout(100*time.Millisecond), 1))
+		require.ErrorIs(s, c.Shutdown(s.Ctx), holdfast.ErrUncertain, "it doesn't wait until the replica is given up")
+	})
+}
+
 // breaker is a hook that blocks pipelines while it is open, as a circuit breaker does.
 type breaker struct {
 	redistest.CommandCounter
