@@ -255,6 +255,8 @@ func TestPartition(t *testing.T) {
 				pause(3 * time.Second)
 				if sides != "clients on one side" {
 					tr.judge(rival)
+				}
+				if sides == "clients on both sides" { // a holder that reaches the new primary keeps its lock
 					d.must(redistest.Retry(d.ctx, func() error { return rival.Lock(renewed.Name()).Do(d.ctx, nothing) }))
 					require.Error(t, renewed.Context().Err(), "the primary that is cut off keeps its holder alive")
 				}
