@@ -97,17 +97,18 @@ func TestBodyThatOuterMiddlewareLeftWholeIsReplayed(t *testing.T) {
 func TestOtherPayloadIsRefusedWhileTheFirstRuns(t *testing.T) {
 	t.Parallel()
 	mux, statuses := http.NewServeMux(), []int(nil)
-	h := idempotent(t, holdfasthttp.IdempotencyConfig{}, func(_ http.ResponseWriter, r *http.Request) {
+	h := idempotent(t, holdfasthttp.IdempotencyConfig{}, func(w http.ResponseWriter, r *http.Request) {
 		statuses = append(statuses, call(mux, r.RequestURI, strings.NewReader("5")).Code, call(mux, r.RequestURI, strings.NewReader("900")).Code)
 		if r.RequestURI == "/payments/create" { // another resource may have any payload
-			statuses = append(statuses, call(mux, "/refunds/create", strings.NewReader("900")).Code)
+			status := call(mux, "/refunds/create", strings.NewReader("900")).Code
+			statuses = append(statuses, status)
 		}
+		w.WriteHeader(http.StatusCreated)
 	})
 	mux.Handle("/payments/", http.StripPrefix("/payments", h))
 	mux.Handle("/refunds/", http.StripPrefix("/refunds", h))
 	call(mux, "/payments/create", strings.NewReader("5"))
-	call(mux, "/refunds/create", strings.NewReader("5"))
-	require.Equal(t, []int{409, 422, 409, 409, 422}, statuses)
+	require.Equal(t, []int{409, 422, 422, 409, 201}, statuses)
 
 	advice := call(mux, "/payments/create", strings.NewReader("900")).Body.String()
 	require.Contains(t, advice, "same bytes")
@@ -189,19 +190,14 @@ func TestOuterMiddlewareSeesTheMatchedPattern(t *testing.T) {
 	require.Equal(t, "POST /orders/{id}", r.Pattern)
 }
 
-func TestHandlerThatCallsGoexitFreesItsKey(t *testing.T) {
+func TestHandlerThatCallsGoexitReleasesItsLock(t *testing.T) {
 	t.Parallel()
-	calls, exited := 0, make(chan struct{})
-	h := idempotent(t, holdfasthttp.IdempotencyConfig{}, func(http.ResponseWriter, *http.Request) {
-		if calls++; calls == 1 {
-			runtime.Goexit()
-		}
-	})
+	exited := make(chan struct{})
+	h := idempotent(t, holdfasthttp.IdempotencyConfig{}, func(http.ResponseWriter, *http.Request) { runtime.Goexit() })
 	go func() {
 		defer close(exited)
-		call(h, "/", nil)
+		post(t.Context(), h)
 	}()
 	<-exited
-	require.Equal(t, http.StatusOK, call(h, "/", nil).Code)
-	require.Equal(t, 2, calls)
+	requireUnknown(t, h)
 }

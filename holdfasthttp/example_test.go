@@ -30,7 +30,7 @@ func ExampleRateLimitConfig() {
 	defer client.Close()
 
 	limit, _ := holdfasthttp.RateLimit(client, holdfasthttp.RateLimitConfig{
-		Name:  "search", // each middleware needs its own name
+		Name:  "search",
 		Limit: 1, Per: time.Hour, Timeout: time.Minute,
 		Key: accountOf,
 	})
@@ -56,7 +56,7 @@ func ExampleRateLimitConfig_plans() {
 	}
 	plan := "free" // stands for the plan of the authenticated account
 	limit, _ := holdfasthttp.RateLimit(client, holdfasthttp.RateLimitConfig{
-		Name:    "orders", // each middleware needs its own name
+		Name:    "orders",
 		Key:     accountOf,
 		Limits:  func(*http.Request) []rquota.Limit { return plans[plan] },
 		Timeout: time.Minute,
@@ -92,7 +92,7 @@ func ExampleIdempotencyConfig() {
 			return
 		}
 		defer hold.Unlock(r.Context())
-		if err := charge(hold.Context()); err != nil { // also if the context has ended: without a response, the retry could charge again
+		if err := charge(hold.Context()); err != nil {
 			http.Error(w, "the outcome is unknown", http.StatusInternalServerError)
 			return
 		}

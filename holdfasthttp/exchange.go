@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/result"
 )
 
@@ -34,9 +35,11 @@ type exchange struct {
 	// resourceTag and payloadTag form the label of the lock, which tells other requests what is running.
 	resourceTag, payloadTag string
 
+	refusal      *innerRefusal
 	rec          *recorder // set if the handler runs
 	storedStatus int       // of the handler's response
-	wroteNothing bool      // the handler's response is the implicit 200
+	// wasInterrupted means that the handler's context had ended when it returned.
+	wasInterrupted bool
 }
 
 // namePrefix begins both names of a request.
@@ -47,6 +50,7 @@ var (
 	errRetryable = errors.New("the response is retryable")
 	// errOtherName means that the request may be running or stored under its other name.
 	errOtherName = errors.New("the request belongs under its other name")
+	errNoCaller  = errors.New("IdempotencyConfig.Caller returned an empty string: authenticate before Idempotency, and pass the account on in the request's context")
 )
 
 // serveOnce runs the handler or replays its response.
@@ -57,9 +61,11 @@ func (m *idempotency) serveOnce(w http.ResponseWriter, r *http.Request, key stri
 		x.callHandler(r.Context(), w)
 		return
 	}
-	m.warnOfRequest(r, caller)
 	var err error
 	x.payload, err = fingerprintOf(r, body)
+	if caller == "" { // accounts would get each other's responses
+		err = errNoCaller
+	}
 	if err != nil {
 		x.uncomparable(err, "The server can't check the Idempotency-Key of this request.")
 		return
@@ -68,8 +74,10 @@ func (m *idempotency) serveOnce(w http.ResponseWriter, r *http.Request, key stri
 	x.ownName = namePrefix + digest(caller, r.Method, path, key, x.resource)
 	x.resourceTag, x.payloadTag = tag(key, x.resource), tag(key, x.payload.digest)
 
-	ctx, cancel := withoutDisconnect(context.WithValue(r.Context(), runningKey(x.sharedName), true))
-	defer cancel()
+	var ctx context.Context
+	ctx, x.refusal = withInnerRefusal(r)
+	ctx, stop := lease.IgnoreCancel(context.WithValue(ctx, runningKey(x.sharedName), true)) // a disconnect must not interrupt the handler
+	defer stop()
 	x.serve(ctx)
 }
 
@@ -79,14 +87,6 @@ type runningKey string
 // tag returns a short digest of value. It appears in logs, so the key keeps readers from guessing the value.
 func tag(key, value string) string { return digest(key, value)[:16] }
 
-// withoutDisconnect returns a context with the values and the deadline of ctx.
-func withoutDisconnect(ctx context.Context) (context.Context, context.CancelFunc) {
-	if deadline, ok := ctx.Deadline(); ok {
-		return context.WithDeadline(context.WithoutCancel(ctx), deadline)
-	}
-	return context.WithCancel(context.WithoutCancel(ctx))
-}
-
 func (x *exchange) serve(ctx context.Context) {
 	name := x.sharedName
 	stored, err := x.runUnder(ctx, name, x.checkOwnName)
@@ -95,15 +95,17 @@ func (x *exchange) serve(ctx context.Context) {
 		stored, err = x.runUnder(ctx, name, x.checkSharedName)
 	}
 	switch {
+	case errors.Is(err, result.ErrNoResult) && x.rec != nil:
+		x.replyToSilence()
 	case x.rec != nil:
 		if err != nil && !errors.Is(err, errRetryable) {
 			x.failures.logger().Error("holdfast: storing an idempotent response failed; a retry may run the handler again",
 				"method", strings.Clone(x.r.Method), "path", strings.Clone(x.r.URL.EscapedPath()), "name", name, "cause", err)
 		} else if err == nil {
-			x.warnOfStored()
+			x.warnOfStoredFailure()
 		}
 		x.rec.send()
-	case errors.Is(err, holdfast.ErrNotAcquired), errors.Is(err, errOtherName):
+	case errors.Is(err, holdfast.ErrNotAcquired), errors.Is(err, errOtherName), stored.isMarker():
 		x.serveDuplicate(ctx)
 	case err != nil:
 		x.unavailable(err)
@@ -116,6 +118,9 @@ func (x *exchange) serve(ctx context.Context) {
 // unless check fails.
 func (x *exchange) runUnder(ctx context.Context, name string, check func(context.Context) error) (response, error) {
 	ctx = result.WithLabel(ctx, name, x.resourceTag+"-"+x.payloadTag)
+	if !x.mayRepeat {
+		ctx = result.WithMarker(ctx, name, x.markerFor(name))
+	}
 	res, err := x.client.Idempotent(ctx, name, x.cfg.Keep, func(ctx context.Context) ([]byte, error) {
 		if err := check(ctx); err != nil {
 			return nil, err
@@ -131,7 +136,7 @@ func (x *exchange) runUnder(ctx context.Context, name string, check func(context
 // checkOwnName returns errOtherName if the own name is in use.
 func (x *exchange) checkOwnName(ctx context.Context) error {
 	status, _, err := x.peek(ctx, x.ownName)
-	if err == nil && status.State != result.Absent {
+	if err == nil && (status.IsLocked || status.IsStored) {
 		return errOtherName
 	}
 	return err
@@ -148,7 +153,7 @@ func (x *exchange) checkSharedName(ctx context.Context) error {
 
 // peek returns the status of a name, and its response if one is stored.
 func (x *exchange) peek(ctx context.Context, name string) (status result.Status, stored response, err error) {
-	if status, err = result.Peek(ctx, result.ServicesOf(x.client), name); status.State == result.Stored {
+	if status, err = result.Peek(ctx, result.ServicesOf(x.client), name); err == nil && status.IsStored {
 		stored, err = decodeResponse(status.Value)
 	}
 	return status, stored, err
@@ -158,18 +163,35 @@ func (x *exchange) peek(ctx context.Context, name string) (status result.Status,
 func (x *exchange) record(ctx context.Context) ([]byte, error) {
 	x.rec = newRecorder(x.w, x.cfg.MaxResponseBytes)
 	x.callHandler(ctx, x.rec)
-	x.wroteNothing = !x.rec.hasWritten()
-	if x.wroteNothing && ctx.Err() != nil { // the implicit 200 would claim a success
-		refuseFor(x.rec, http.StatusServiceUnavailable, time.Second, "The request was not completed. Retry it with the same key.")
-		return nil, errRetryable
+	if !x.rec.hasWritten() {
+		x.wasInterrupted = ctx.Err() != nil
+		return nil, result.ErrNoResult
 	}
 	resp := x.rec.finish()
-	if x.cfg.Retryable != nil && x.cfg.Retryable(resp.Status) {
+	if x.refusal.is(resp.Status) || x.cfg.Retryable != nil && x.cfg.Retryable(resp.Status) {
 		return nil, errRetryable
 	}
-	resp.Resource, resp.Fingerprint, resp.Partial = x.resource, x.payload.digest, x.payload.isPartial
 	x.storedStatus = resp.Status
+	return x.encode(resp)
+}
+
+// encode returns the stored form of a response to this request.
+func (x *exchange) encode(resp response) ([]byte, error) {
+	resp.Resource, resp.Fingerprint, resp.Partial = x.resource, x.payload.digest, x.payload.isPartial
 	return resp.encode()
+}
+
+// replyToSilence follows a handler that has written nothing. The reply is left to the framework, which may still have the
+// handler's error. But after an interruption, an implicit 200 would claim a success.
+func (x *exchange) replyToSilence() {
+	switch {
+	case !x.wasInterrupted:
+		x.rec.bypass()
+	case x.mayRepeat:
+		refuseFor(x.w, http.StatusServiceUnavailable, time.Second, "The request was not completed. Retry it with the same key.")
+	default:
+		x.outcomeUnknown()
+	}
 }
 
 // callHandler passes the handler a copy of the request with another context, whose body can be read again.
@@ -198,7 +220,11 @@ func (x *exchange) serveDuplicate(ctx context.Context) {
 		switch {
 		case err != nil:
 			x.unavailable(err)
-		case status.State == result.Stored && !stored.isForOther(x.resource):
+		case stored.isForOther(x.resource):
+			continue
+		case stored.isMarker() && stored.Fingerprint == x.payload.digest:
+			x.replyToMarker(name, status)
+		case status.IsStored:
 			x.replay(stored)
 		case resourceTag != x.resourceTag: // free, or used for another resource
 			continue
@@ -227,7 +253,7 @@ func (x *exchange) replay(stored response) {
 }
 
 func (x *exchange) conflict() {
-	refuseFor(x.w, http.StatusConflict, time.Second, "A request with this Idempotency-Key is still running. Retry later.")
+	refuseFor(x.w, http.StatusConflict, time.Second, stillRunning)
 }
 
 func (x *exchange) mismatch() {

@@ -97,7 +97,7 @@ func TestReplayHasTheHandlersFieldsOnly(t *testing.T) {
 	require.Equal(t, []string{"session=1", "cart=1"}, want.header["Set-Cookie"])
 	require.Empty(t, want.header["Cache-Control"])
 	require.Empty(t, want.header.Get("Injected"))
-	want.header["Set-Cookie"][0] = "session=2"
+	want.header["Set-Cookie"] = []string{"session=2"}
 	want.header.Set("Idempotent-Replayed", "true")
 	require.Equal(t, want, send("POST /", "", key))
 }
@@ -117,7 +117,7 @@ func TestLargeResponseIsSentButNotStored(t *testing.T) {
 	require.Contains(t, second.body, "status 201")
 }
 
-func TestRetryableResponsesAndPanicsAreNotStored(t *testing.T) {
+func TestHandlerRunsAgainAfterAPanicIf500IsRetryable(t *testing.T) {
 	t.Parallel()
 	calls := 0
 	h := idempotent(t, holdfasthttp.IdempotencyConfig{Retryable: func(status int) bool { return status >= 500 }}, func(w http.ResponseWriter, _ *http.Request) {
@@ -152,10 +152,10 @@ func TestHandlerOutlivesItsClientAndCopiesGetConflict(t *testing.T) {
 	require.Equal(t, "<nil>", post(t.Context(), h).Body.String())
 }
 
-func TestHandlerThatGivesUpSilentlyIsNoSuccess(t *testing.T) {
+func TestHandlerThatMayRepeatAndGivesUpSilentlyIsNoSuccess(t *testing.T) {
 	t.Parallel()
 	c := connect(t, redistest.For(t).URL())
-	once, err := holdfasthttp.Idempotency(c, holdfasthttp.IdempotencyConfig{Caller: user})
+	once, err := holdfasthttp.Idempotency(c, holdfasthttp.IdempotencyConfig{Caller: user, Retryable: func(status int) bool { return status == 500 }})
 	require.NoError(t, err)
 	h := once(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		_, err := c.Lock(c.Holds()[0].Name).ForceUnlock(context.WithoutCancel(r.Context())) // cancels it, as a deadline does

@@ -18,7 +18,7 @@ type failureLog struct {
 
 func (l *failureLog) logger() *slog.Logger { return cmp.Or(l.log, slog.Default()) }
 
-func (l *failureLog) add(message string, cause error) {
+func (l *failureLog) add(message string, cause error, attrs ...any) {
 	l.mu.Lock()
 	skipped, isDue := l.skipped, time.Since(l.loggedAt) >= time.Second
 	l.skipped++
@@ -27,6 +27,6 @@ func (l *failureLog) add(message string, cause error) {
 	}
 	l.mu.Unlock()
 	if isDue {
-		l.logger().Error(message, "cause", cause, "skipped", skipped)
+		l.logger().Error(message, append(attrs, "cause", cause, "skipped", skipped)...)
 	}
 }

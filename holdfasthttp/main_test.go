@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"testing"
 
@@ -20,7 +21,13 @@ import (
 var server *redistest.Server
 
 //go:noinline
-func TestMain(m *testing.M) { redistest.Main(m, func(s *redistest.Server) { server = s }) }
+func TestMain(m *testing.M) {
+	if url := os.Getenv(crashingServer); url != "" {
+		serveUntilKilled(url)
+		return
+	}
+	redistest.Main(m, func(s *redistest.Server) { server = s })
+}
 
 // open returns a client with a new prefix.
 func open(url string) *holdfast.Client {

@@ -49,7 +49,7 @@ func TestFirstResponseKeepsWhatWasSetOnTheOuterWriterMeanwhile(t *testing.T) {
 				outer.Add(name, "session")
 				own.Add(name, "cart")
 			},
-			first: []string{"csrf", "session", "cart"}, replay: []string{"csrf", "cart"},
+			first: []string{"csrf", "session", "cart"}, replay: []string{"csrf"},
 		},
 		"copied to the handler's writer": {
 			handle: func(outer, own http.Header) {
@@ -63,7 +63,7 @@ func TestFirstResponseKeepsWhatWasSetOnTheOuterWriterMeanwhile(t *testing.T) {
 				outer.Add(name, "session")
 				own[name] = []string{"session", "cart"}
 			},
-			first: []string{"session", "cart"}, replay: []string{"cart"},
+			first: []string{"session", "cart"},
 		},
 	} {
 		for _, maxBytes := range []int64{0, 1} { // with 1, the response is sent while the handler runs, and isn't stored

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-go/holdfast/rquota"
 )
 
-// RateLimitConfig configures [RateLimit]. Key is required, and either Limit and Per, or Limits.
+// RateLimitConfig configures [RateLimit]. Name and Key are required, and either Limit and Per, or Limits.
 type RateLimitConfig struct {
 	// Limit is the maximum number of requests per key in any period of the length Per. Per is at least a millisecond.
 	Limit int64
@@ -35,10 +35,9 @@ type RateLimitConfig struct {
 	//     whole range.
 	Key func(*http.Request) string
 	// Name is the name of the policy in the response's header fields, and is part of the keys in Redis. Middleware with
-	// the same Name, Limit and Per shares its counts, so give each middleware its own Name unless you want that. If
-	// Limits is set, Name is used only in Redis, and middleware with the same Name shares the counts of limits with the
-	// same name. A client's second middleware with Limits and without Name logs a warning. Changing Name resets every
-	// key's usage. It has up to 64 letters, digits and any of -_. The default is "default".
+	// the same Name, Limit and Per shares its counts. If Limits is set, Name is used only in Redis, and middleware with
+	// the same Name shares the counts of limits with the same name. Changing Name resets every key's usage. It has up to
+	// 64 letters, digits and any of -_.
 	Name string
 	// Timeout is how long the middleware waits for Redis before it treats Redis as failed. The timeout restarts whenever
 	// any request with the same key gets a reply. It excludes time in which this process is too busy to read a reply, and
@@ -77,15 +76,6 @@ const (
 
 var policyName = regexp.MustCompile(`^[\w.-]{1,64}$`)
 
-// sharedCounts is the warning for two middlewares with Limits and without Name. They share counts only if their functions
-// return the same keys, and limits with the same names, which isn't known in advance.
-var sharedCounts = core.Warning{
-	Level:   slog.LevelWarn,
-	Message: "two rate limits may share their counts",
-	Detail:  "RateLimit was called more than once with Limits and without Name, so a request to one route can change the counts of another",
-	Advice:  `give each middleware its own Name; a new name resets the customers' usage, so one of them can keep the existing counts with Name: "default"`,
-}
-
 // RateLimit returns middleware that limits the rate of requests per key, with at most one Redis command per request. A
 // request beyond the limit gets 429 and Retry-After.
 //
@@ -112,8 +102,7 @@ var sharedCounts = core.Warning{
 //
 // [RateLimit header fields for HTTP]: https://datatracker.ietf.org/doc/draft-ietf-httpapi-ratelimit-headers/
 func RateLimit(client *holdfast.Client, cfg RateLimitConfig) (Middleware, error) {
-	isUnnamed := cfg.Name == ""
-	cfg.Name, cfg.Timeout = cmp.Or(strings.Clone(cfg.Name), "default"), cmp.Or(cfg.Timeout, defaultRateTimeout)
+	cfg.Name, cfg.Timeout = strings.Clone(cfg.Name), cmp.Or(cfg.Timeout, defaultRateTimeout)
 	switch {
 	case client == nil || cfg.Key == nil:
 		return nil, errs.Invalid("RateLimit needs a client and a Key function")
@@ -125,14 +114,12 @@ func RateLimit(client *holdfast.Client, cfg RateLimitConfig) (Middleware, error)
 		return nil, errs.Invalid("RateLimit: Per (%v) must be at least a millisecond: is a unit missing, as in time.Minute?", cfg.Per)
 	case cfg.Timeout < time.Millisecond:
 		return nil, errs.Invalid("RateLimit: Timeout (%v) must be at least a millisecond: is a unit missing, as in time.Second?", cfg.Timeout)
+	case cfg.Name == "":
+		return nil, errs.Invalid(`RateLimit needs a Name, because middleware with the same name shares its counts: give each its own. "default" keeps the counts of one that had no Name`)
 	case !policyName.MatchString(cfg.Name):
 		return nil, errs.Invalid("RateLimit: Name %s must have 1 to 64 letters, digits or any of -_.", errs.Quote(cfg.Name))
 	}
-	setup := &result.ServicesOf(client).Setup
-	setup.CheckUnitTo(cfg.Log, core.LimiterInterval, cfg.Per)
-	if isUnnamed && cfg.Limits != nil {
-		setup.WarnIfRepeated(cfg.Log, sharedCounts.Message, sharedCounts)
-	}
+	result.ServicesOf(client).Setup.CheckUnitTo(cfg.Log, core.LimiterInterval, cfg.Per)
 	l := &rateLimit{
 		cfg:      cfg,
 		failures: failureLog{log: cfg.Log},
@@ -147,7 +134,9 @@ func RateLimit(client *holdfast.Client, cfg RateLimitConfig) (Middleware, error)
 	}
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if l.admit(w, r) {
+			if status := l.refuse(w, r); status != 0 {
+				noteRefusal(r, status)
+			} else {
 				next.ServeHTTP(w, r)
 			}
 		})
@@ -164,28 +153,29 @@ type rateLimit struct {
 	silence   silenceTimer
 }
 
-// admit reports whether the request may proceed. Otherwise it has replied.
-func (l *rateLimit) admit(w http.ResponseWriter, r *http.Request) bool {
+// refuse returns 0 if the request may proceed. Otherwise it replies, and returns the status.
+func (l *rateLimit) refuse(w http.ResponseWriter, r *http.Request) int {
 	c, err := l.counterOf(r)
 	if err != nil {
 		l.mistakes.add("holdfast: a request was refused, because RateLimitConfig.Limits returned no valid limits", err)
 		refuse(w, http.StatusInternalServerError, "The rate limit is misconfigured. Contact the operator.")
-		return false
+		return http.StatusInternalServerError
 	}
 	d, isKnown := l.check(r.Context(), c)
 	if !isKnown {
 		if r.Context().Err() != nil || l.cfg.FailClosed { // disconnecting must not be a way around the limit
 			refuseFor(w, http.StatusServiceUnavailable, time.Second, "The rate limit could not be checked. Retry later.")
-			return false
+			return http.StatusServiceUnavailable
 		}
-		return true
+		return 0
 	}
 	d, available := c.prepareReply(d)
 	announce(w.Header(), d.Limits, available)
 	if !d.Allowed {
 		refuseFor(w, http.StatusTooManyRequests, d.RetryAfter, "The rate limit is exceeded. Retry after the time in Retry-After.")
+		return http.StatusTooManyRequests
 	}
-	return d.Allowed
+	return 0
 }
 
 // check decides a request. isKnown is false if Redis has failed or the request was canceled.

@@ -1,6 +1,7 @@
 package holdfasthttp_test
 
 import (
+	"cmp"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -22,6 +23,7 @@ const decade = 3650 * 24 * time.Hour
 // planned returns a function that serves a request of one user with the given limits.
 func planned(t *testing.T, c *holdfast.Client, cfg holdfasthttp.RateLimitConfig) func(...rquota.Limit) *httptest.ResponseRecorder {
 	var plan []rquota.Limit
+	cfg.Name = cmp.Or(cfg.Name, "default")
 	cfg.Key, cfg.Limits = func(*http.Request) string { return "secret" }, func(*http.Request) []rquota.Limit { return plan }
 	limit, err := holdfasthttp.RateLimit(c, cfg)
 	require.NoError(t, err)
@@ -80,41 +82,6 @@ func TestInvalidLimitsAreRefusedAndLogged(t *testing.T) {
 		require.Contains(t, log.String(), cause)
 		require.NotContains(t, log.String(), "secret")
 	}
-}
-
-func TestSecondMiddlewareWithLimitsAndWithoutNameIsLogged(t *testing.T) {
-	t.Parallel()
-	const warning = `level=WARN msg="holdfast: two rate limits may share their counts"`
-	limits := func(*http.Request) []rquota.Limit { return nil }
-	var own redistest.Diary
-	var (
-		unnamed = holdfasthttp.RateLimitConfig{Key: user, Limits: limits}
-		named   = holdfasthttp.RateLimitConfig{Key: user, Limits: limits, Name: "default"}
-		window  = holdfasthttp.RateLimitConfig{Key: user, Limit: 1, Per: time.Hour}
-		logging = holdfasthttp.RateLimitConfig{Key: user, Limits: limits, Log: slog.New(slog.NewTextHandler(&own, nil))}
-	)
-	// logOf returns the log of a new client that gets a middleware for each configuration. Records are delivered in order.
-	logOf := func(configs ...holdfasthttp.RateLimitConfig) string {
-		var log redistest.Diary
-		c, err := holdfast.Open(server.URL(), holdfast.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
-		require.NoError(t, err)
-		for _, cfg := range configs {
-			_, err := holdfasthttp.RateLimit(c, cfg)
-			require.NoError(t, err)
-		}
-		c.Logger().Info("end")
-		redistest.Eventually(t, func() bool { return strings.Contains(log.String(), "msg=end") }, "the records are delivered")
-		require.NoError(t, c.Close())
-		return log.String()
-	}
-
-	log := logOf(unnamed, unnamed, unnamed)
-	require.Equal(t, 1, strings.Count(log, warning), log)
-	require.Contains(t, log, "resets")
-	require.Contains(t, log, `Name: \"default\"`)
-	require.NotContains(t, logOf(unnamed, named, named, window, window), warning)
-	require.NotContains(t, logOf(unnamed, logging), warning)
-	require.Contains(t, own.String(), warning)
 }
 
 func TestLimitsWithoutRedis(t *testing.T) {

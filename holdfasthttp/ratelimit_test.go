@@ -21,7 +21,7 @@ var ok = http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 func TestRateLimitPerKey(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
-	limit, err := holdfasthttp.RateLimit(connect(t, srv.URL()), holdfasthttp.RateLimitConfig{Limit: 2, Per: time.Hour, Key: user, Timeout: redistest.Hang})
+	limit, err := holdfasthttp.RateLimit(connect(t, srv.URL()), holdfasthttp.RateLimitConfig{Name: "default", Limit: 2, Per: time.Hour, Key: user, Timeout: redistest.Hang})
 	require.NoError(t, err)
 	send := serve(t, limit(ok))
 
@@ -50,6 +50,7 @@ func TestRateLimitWithoutRedis(t *testing.T) {
 	for failClosed, want := range map[bool]int{false: http.StatusOK, true: http.StatusServiceUnavailable} {
 		var log redistest.Diary
 		limit, err := holdfasthttp.RateLimit(connect(t, fmt.Sprint("redis://127.0.0.1:", redistest.ReservePort(t))), holdfasthttp.RateLimitConfig{
+			Name:  "api",
 			Limit: 1, Per: time.Hour, Key: user, Timeout: 10 * time.Millisecond, FailClosed: failClosed, Log: slog.New(slog.NewTextHandler(&log, nil)),
 		})
 		require.NoError(t, err)
@@ -65,11 +66,12 @@ func TestInvalidRateLimit(t *testing.T) {
 	t.Parallel()
 	c := connect(t, redistest.For(t).URL())
 	for _, cfg := range []holdfasthttp.RateLimitConfig{
-		{Limit: 1, Per: time.Second},
-		{Per: time.Second, Key: user},
-		{Limit: 1, Per: time.Second, Key: user, Limits: func(*http.Request) []rquota.Limit { return nil }},
-		{Limit: 1, Per: 60, Key: user},
-		{Limit: 1, Per: time.Second, Key: user, Timeout: -1},
+		{Name: "api", Limit: 1, Per: time.Second},
+		{Name: "api", Per: time.Second, Key: user},
+		{Name: "api", Limit: 1, Per: time.Second, Key: user, Limits: func(*http.Request) []rquota.Limit { return nil }},
+		{Name: "api", Limit: 1, Per: 60, Key: user},
+		{Name: "api", Limit: 1, Per: time.Second, Key: user, Timeout: -1},
+		{Limit: 1, Per: time.Second, Key: user},
 		{Limit: 1, Per: time.Second, Key: user, Name: "a\r\nb"},
 		{Limit: 1, Per: time.Second, Key: user, Name: strings.Repeat("a", 65)},
 	} {

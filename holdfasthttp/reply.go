@@ -8,6 +8,8 @@ import (
 	"time"
 )
 
+const problemType = "application/problem+json"
+
 // problem is the body of a refusal, as RFC 9457 defines it.
 type problem struct {
 	Title  string `json:"title"`
@@ -17,7 +19,7 @@ type problem struct {
 
 // refuse replies with an error status. detail says what the client should do.
 func refuse(w http.ResponseWriter, status int, detail string) {
-	w.Header().Set("Content-Type", "application/problem+json")
+	w.Header().Set("Content-Type", problemType)
 	w.WriteHeader(status)
 	_ = json.NewEncoder(w).Encode(problem{http.StatusText(status), status, detail}) // fails only if the client is gone
 }

@@ -1,6 +1,8 @@
 package holdfasthttp
 
 import (
+	"bytes"
+	"encoding/gob"
 	"encoding/hex"
 	"testing"
 
@@ -15,4 +17,14 @@ func TestStoredFormat(t *testing.T) {
 	got, err := decodeResponse(stored)
 	require.NoError(t, err)
 	require.Equal(t, response{Fingerprint: "f", Status: 201, Header: map[string][]string{"A": {"b"}}, Appended: map[string][]string{"D": {"e"}}, Body: []byte("c"), TooLarge: true}, got)
+}
+
+func TestCookiesOfAnEarlierFormatAreNotReplayed(t *testing.T) {
+	var stored bytes.Buffer
+	fields := map[string][]string{"Set-Cookie": {"session=1"}, "Location": {"/"}}
+	require.NoError(t, gob.NewEncoder(&stored).Encode(response{Status: 201, Header: fields, Appended: fields}))
+	got, err := decodeResponse(stored.Bytes())
+	require.NoError(t, err)
+	delete(fields, "Set-Cookie")
+	require.Equal(t, response{Status: 201, Header: fields, Appended: fields}, got)
 }

@@ -91,6 +91,15 @@ func quietOnce(t *testing.T, client *holdfast.Client) holdfasthttp.Middleware {
 	return once
 }
 
+// unloggedOnce returns the Idempotency of the examples, without a log.
+func unloggedOnce(t *testing.T, client *holdfast.Client) holdfasthttp.Middleware {
+	config := onceConfig
+	config.Log = slog.New(slog.DiscardHandler)
+	once, err := holdfasthttp.Idempotency(client, config)
+	require.NoError(t, err)
+	return once
+}
+
 // A service starts a server, and returns its URL. If once is nil, the server has neither the adapter nor the middleware.
 // Its handler calls count.
 type service func(t *testing.T, once holdfasthttp.Middleware, count func()) string
@@ -101,7 +110,8 @@ type outcome struct {
 	runs   int64 // of the handler; the retry is a replay if this is 1
 }
 
-// requireSameReplies checks that a request and its retry get the reply of the service without the middleware.
+// requireSameReplies checks that a request and its retry get the reply of the service without the middleware. A replay has no
+// cookies.
 func requireSameReplies(t *testing.T, start service, method, path string, want outcome) {
 	t.Helper()
 	control, _ := send(t, method, start(t, nil, func() {})+path)
@@ -113,7 +123,27 @@ func requireSameReplies(t *testing.T, start service, method, path string, want o
 	require.Equal(t, control, first)
 	require.False(t, isReplayed)
 	retry, isReplayed := send(t, method, url)
+	if isReplayed {
+		control.header.Del("Set-Cookie")
+	}
 	require.Equal(t, control, retry)
 	require.Equal(t, want.runs == 1, isReplayed)
 	require.Equal(t, want.runs, runs.Load())
+}
+
+// requireUnknownOutcome checks that a request gets the reply of the service without the middleware, and that its retry
+// neither runs the handler nor succeeds.
+func requireUnknownOutcome(t *testing.T, start service, status int) {
+	t.Helper()
+	control, _ := send(t, http.MethodPost, start(t, nil, func() {})+"/orders/42")
+	require.Equal(t, status, control.status)
+
+	var runs atomic.Int64
+	url := start(t, unloggedOnce(t, holdfasttest.New(t)), func() { runs.Add(1) }) + "/orders/42"
+	first, _ := send(t, http.MethodPost, url)
+	require.Equal(t, control, first)
+	retry, _ := send(t, http.MethodPost, url)
+	require.Equal(t, http.StatusInternalServerError, retry.status)
+	require.Contains(t, retry.body, "is unknown")
+	require.EqualValues(t, 1, runs.Load())
 }

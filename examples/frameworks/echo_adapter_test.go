@@ -19,6 +19,9 @@ import (
 // HTTPErrorHandler for it again. Your own HTTPErrorHandler must therefore return if the response is Committed, as the
 // default does. Otherwise the body is sent twice.
 //
+// Begin and commit a transaction in the handler, inside the lock and before you write the response. With transaction
+// middleware, a success would be stored although its commit fails.
+//
 // For echo 4, make three changes:
 //
 //   - The type of c is echo.Context.
@@ -36,17 +39,20 @@ func echoMiddleware(m holdfasthttp.Middleware) echo.MiddlewareFunc {
 				defer c.SetRequest(request)
 				defer c.SetResponse(writer)
 				c.SetRequest(r)
-				c.SetResponse(echo.NewResponse(bufferedWriter{w}, c.Logger()))
+				response := echo.NewResponse(bufferedWriter{w}, c.Logger())
+				c.SetResponse(response)
 				if err = next(c); err != nil {
 					c.Echo().HTTPErrorHandler(c, err)
+				} else if !response.Committed && r.Context().Err() == nil { // an interrupted handler's silence is no 200
+					response.WriteHeader(http.StatusOK)
 				}
 			})).ServeHTTP(writer, request)
-			return err // for outer loggers and transactions
+			return err // for outer loggers
 		}
 	}
 }
 
-// bufferedWriter ignores Flush. Echo panics if its writer can't flush, and the retry would then run the handler again.
+// bufferedWriter ignores Flush. Echo panics if its writer can't flush.
 type bufferedWriter struct{ http.ResponseWriter }
 
 func (w bufferedWriter) Flush()                      {}

@@ -55,7 +55,7 @@ func TestEchoRepliesAsWithoutTheMiddleware(t *testing.T) {
 		"only a 200":    {func(c *echo.Context) error { return c.NoContent(200) }, outcome{200, 1}},
 		"only a 204":    {func(c *echo.Context) error { return c.NoContent(204) }, outcome{204, 1}},
 		"a redirect":    {func(c *echo.Context) error { return c.Redirect(303, "/receipt") }, outcome{303, 1}},
-		"a panic":       {func(*echo.Context) error { panic("broken") }, outcome{500, 2}},
+		"nothing":       {func(*echo.Context) error { return nil }, outcome{200, 1}},
 		"a flush": {func(c *echo.Context) error {
 			return errors.Join(c.String(200, "step 1"), http.NewResponseController(c.Response()).Flush())
 		}, outcome{200, 1}},
@@ -67,6 +67,9 @@ func TestEchoRepliesAsWithoutTheMiddleware(t *testing.T) {
 			requireSameReplies(t, echoService(c.handler), http.MethodPost, "/orders/42", c.want)
 		})
 	}
+	t.Run("a panic", func(t *testing.T) {
+		requireUnknownOutcome(t, echoService(func(*echo.Context) error { panic("broken") }), http.StatusInternalServerError)
+	})
 	t.Run("a websocket handshake", func(t *testing.T) {
 		requireSameReplies(t, echoService(func(c *echo.Context) error {
 			c.Response().WriteHeader(http.StatusSwitchingProtocols)
@@ -77,6 +80,16 @@ func TestEchoRepliesAsWithoutTheMiddleware(t *testing.T) {
 			return conn.Close()
 		}), http.MethodGet, "/orders/42", outcome{101, 2})
 	})
+}
+
+func TestEchosOwnAdapterTurnsNoDeclineIntoASuccess(t *testing.T) {
+	requireUnknownOutcome(t, func(t *testing.T, once holdfasthttp.Middleware, count func()) string {
+		var adapter []echo.MiddlewareFunc
+		if once != nil {
+			adapter = append(adapter, echo.WrapMiddleware(once))
+		}
+		return echoService(func(*echo.Context) error { return echo.NewHTTPError(402, "declined") }, adapter...)(t, nil, count)
+	}, http.StatusPaymentRequired)
 }
 
 func TestEchoUnknownRouteRepliesAsWithoutTheMiddleware(t *testing.T) {

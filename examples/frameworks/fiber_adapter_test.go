@@ -60,7 +60,7 @@ func fiberPayments(client *holdfast.Client, once holdfasthttp.Middleware, charge
 		switch err := charge(hold.Context()); {
 		case errors.Is(err, errDeclined):
 			http.Error(w, "declined", http.StatusPaymentRequired)
-		case err != nil: // also if the context has ended: without a response, the retry could charge again
+		case err != nil:
 			http.Error(w, "the outcome is unknown", http.StatusInternalServerError)
 		default:
 			w.WriteHeader(http.StatusCreated)

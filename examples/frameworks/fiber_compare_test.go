@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/gofiber/fiber/v3"
+	"github.com/gofiber/fiber/v3/middleware/adaptor"
 	recoverer "github.com/gofiber/fiber/v3/middleware/recover"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -56,12 +57,32 @@ func TestFiberRepliesAsWithoutTheMiddleware(t *testing.T) {
 		"423":        {replyWith(http.StatusLocked), outcome{423, 2}},
 		"only a 204": {func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }, outcome{204, 1}},
 		"a redirect": {http.RedirectHandler("/receipt", http.StatusSeeOther).ServeHTTP, outcome{303, 1}},
-		"a panic":    {func(http.ResponseWriter, *http.Request) { panic("broken") }, outcome{500, 2}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			requireSameReplies(t, fiberService(c.handler), http.MethodPost, "/orders/42", c.want)
 		})
 	}
+	t.Run("a panic", func(t *testing.T) {
+		requireUnknownOutcome(t, fiberService(func(http.ResponseWriter, *http.Request) { panic("broken") }), http.StatusInternalServerError)
+	})
+}
+
+func TestFibersOwnAdapterTurnsNoDeclineIntoASuccess(t *testing.T) {
+	requireUnknownOutcome(t, func(t *testing.T, once holdfasthttp.Middleware, count func()) string {
+		app := fiber.New()
+		if once != nil {
+			app.Use(adaptor.HTTPMiddleware(func(next http.Handler) http.Handler {
+				return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					once(next).ServeHTTP(w, r.WithContext(withAccount(r.Context(), "ann")))
+				})
+			}))
+		}
+		app.Post("/orders/:id", func(fiber.Ctx) error {
+			count()
+			return fiber.NewError(http.StatusPaymentRequired, "declined")
+		})
+		return listenFiber(t, app)
+	}, http.StatusPaymentRequired)
 }
 
 // With 50 fields, two random orders are never the same.

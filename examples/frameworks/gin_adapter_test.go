@@ -38,10 +38,10 @@ func ginMiddleware(m holdfasthttp.Middleware) gin.HandlerFunc {
 			earlierErrors := len(c.Errors)
 			c.Request, c.Writer = r, inner
 			c.Next()
-			if inner.status == 0 && len(c.Errors) > earlierErrors { // an empty 200 would be stored
+			if inner.status == 0 && len(c.Errors) > earlierErrors { // gin would send an empty 200
 				inner.WriteHeader(http.StatusInternalServerError)
 			}
-			if inner.status != 0 { // c.Status only sets the status
+			if inner.status != 0 || r.Context().Err() == nil { // gin writes its status too late; an interrupted handler's is no 200
 				inner.WriteHeaderNow()
 			}
 		})).ServeHTTP(writer, request)
@@ -112,7 +112,7 @@ func ginPayments(client *holdfast.Client, once holdfasthttp.Middleware, charge f
 		switch err := charge(c.Request.Context()); {
 		case errors.Is(err, errDeclined):
 			c.String(http.StatusPaymentRequired, "declined")
-		case err != nil: // also if the context has ended: without a response, the retry could charge again
+		case err != nil:
 			c.String(http.StatusInternalServerError, "the outcome is unknown")
 		default:
 			c.String(http.StatusCreated, "paid")

@@ -61,7 +61,7 @@ func TestGinRepliesAsWithoutTheMiddleware(t *testing.T) {
 		"a redirect":              {func(c *gin.Context) { c.Redirect(303, "/receipt") }, outcome{303, 1}},
 		"a late status":           {func(c *gin.Context) { c.Status(202); c.Header("Late", "1"); c.String(201, "paid") }, outcome{201, 1}},
 		"a status after the body": {func(c *gin.Context) { c.String(201, "paid"); c.Status(500); fmt.Fprint(c.Writer, c.Writer.Status()) }, outcome{201, 1}},
-		"a panic":                 {func(*gin.Context) { panic("broken") }, outcome{500, 2}},
+		"nothing":                 {func(*gin.Context) {}, outcome{200, 1}},
 		"an error":                {ginFail, outcome{402, 1}},
 		"a flush": {func(c *gin.Context) {
 			c.SSEvent("step", 1)
@@ -81,6 +81,9 @@ func TestGinRepliesAsWithoutTheMiddleware(t *testing.T) {
 			requireSameReplies(t, ginService(ginOuterField, ginRenderErrors, c.handler), http.MethodPost, "/orders/42", c.want)
 		})
 	}
+	t.Run("a panic", func(t *testing.T) {
+		requireUnknownOutcome(t, ginService(ginOuterField, func(*gin.Context) { panic("broken") }), http.StatusInternalServerError)
+	})
 	t.Run("a status of outer middleware", func(t *testing.T) {
 		start := ginService(func(c *gin.Context) { c.Status(202) }, func(c *gin.Context) { fmt.Fprint(c.Writer, "queued") })
 		requireSameReplies(t, start, http.MethodPost, "/orders/42", outcome{202, 1})
@@ -153,9 +156,9 @@ func TestGinHandlerThatGivesUpWithoutAResponseIsNoSuccess(t *testing.T) {
 		_, err := client.Lock(client.Holds()[0].Name).ForceUnlock(t.Context()) // cancels the context, as a deadline does
 		assert.NoError(t, err)
 		<-c.Request.Context().Done()
-	})(t, quietOnce(t, client), func() {})
+	})(t, unloggedOnce(t, client), func() {})
 	got, _ := send(t, http.MethodPost, url+"/orders/42")
-	require.Equal(t, http.StatusServiceUnavailable, got.status)
+	require.Equal(t, http.StatusInternalServerError, got.status)
 }
 
 // hungUpWriter is the writer of a client that has hung up.

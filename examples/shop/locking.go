@@ -19,7 +19,7 @@ import (
 const maxWait = 5 * time.Second
 
 var plans = holdfasthttp.RateLimitConfig{
-	Name:    "api", // each middleware needs its own name
+	Name:    "api",
 	Key:     customer,
 	Timeout: 3 * time.Second,
 	Limits:  func(r *http.Request) []rquota.Limit { return planOf(r).requests },
@@ -45,8 +45,8 @@ func (p *pod) protect(api http.Handler) (http.Handler, error) {
 
 var errTryLater = errors.New("nothing was changed")
 
-// hadNoEffect reports whether a retry may run the handler again. The shop sends 503 only before it has changed anything.
-func hadNoEffect(status int) bool { return status == http.StatusServiceUnavailable }
+// hadNoEffect reports whether a retry may run the handler again. The shop sends 423 only before it has changed anything.
+func hadNoEffect(status int) bool { return status == http.StatusLocked }
 
 // catalog returns the catalog. If it isn't cached, one pod builds it.
 func (p *pod) catalog(ctx context.Context) (string, error) {

@@ -40,7 +40,7 @@ func send(t *testing.T, p *pod, method, path string) *httptest.ResponseRecorder 
 	return reply
 }
 
-func TestRequestWhoseWaitEndsGets503AndCanBeRetried(t *testing.T) {
+func TestRequestWhoseWaitEndsCanBeRetried(t *testing.T) {
 	const busy = maxWait + 3*time.Second
 	lock := func(lockOf func(*holdfast.Client) holdfast.Locker) func(context.Context, *holdfast.Client) error {
 		return func(ctx context.Context, rival *holdfast.Client) error {
@@ -74,7 +74,8 @@ func TestRequestWhoseWaitEndsGets503AndCanBeRetried(t *testing.T) {
 				require.NoError(t, c.block(t.Context(), server.Client()))
 
 				start := time.Now()
-				require.Equal(t, http.StatusServiceUnavailable, send(t, p, c.method, c.path).Code)
+				refusal := map[string]int{"GET": http.StatusServiceUnavailable, "POST": http.StatusLocked}[c.method]
+				require.Equal(t, refusal, send(t, p, c.method, c.path).Code)
 				require.LessOrEqual(t, time.Since(start).Round(time.Millisecond), maxWait)
 				time.Sleep(busy)
 				for _, pattern := range []string{"db:*", "model:calls"} {

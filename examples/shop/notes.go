@@ -27,7 +27,7 @@ type answer struct {
 // postNote has a gift note written for an order.
 func (p *pod) postNote(w http.ResponseWriter, r *http.Request) {
 	note, err := p.writeNote(r.Context(), customer(r), planOf(r), r.PathValue("order"))
-	p.reply(w, note, err)
+	p.reply(w, r, note, err)
 }
 
 // callModel simulates a metered API. It replies to the very first call with a 429.

@@ -32,7 +32,7 @@ type pod struct {
 // customer returns who has sent a request. A real shop would authenticate it.
 func customer(r *http.Request) string { return r.Header.Get("Customer") }
 
-// identified lets requests without a customer only read. Otherwise their senders would get each other's stored responses.
+// identified lets requests without a customer only read. Idempotency would refuse the others with 500.
 func identified(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if customer(r) == "" && r.Method != http.MethodGet && r.Method != http.MethodHead {
@@ -47,27 +47,31 @@ func (p *pod) api() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /catalog", func(w http.ResponseWriter, r *http.Request) {
 		catalog, err := p.catalog(r.Context())
-		p.reply(w, catalog, err)
+		p.reply(w, r, catalog, err)
 	})
 	mux.HandleFunc("POST /orders/{item}", func(w http.ResponseWriter, r *http.Request) {
 		order, err := p.sell(r.Context(), r.PathValue("item"))
-		p.reply(w, fmt.Sprint("order ", order), err)
+		p.reply(w, r, fmt.Sprint("order ", order), err)
 	})
 	mux.HandleFunc("GET /usage", func(w http.ResponseWriter, r *http.Request) {
 		usage, err := p.usage(r)
-		p.reply(w, fmt.Sprintf("%+v", usage.Limits), err)
+		p.reply(w, r, fmt.Sprintf("%+v", usage.Limits), err)
 	})
 	mux.HandleFunc("POST /notes/{order}", p.postNote)
 	return mux
 }
 
-func (p *pod) reply(w http.ResponseWriter, text string, err error) {
+func (p *pod) reply(w http.ResponseWriter, r *http.Request, text string, err error) {
 	switch {
 	case errors.Is(err, errSoldOut):
 		http.Error(w, "sold out", http.StatusGone)
 	case errors.Is(err, errTryLater):
 		stage.Say(p.name, "%v", err)
-		http.Error(w, "try again later", http.StatusServiceUnavailable)
+		status := http.StatusServiceUnavailable
+		if r.Method == http.MethodPost { // see hadNoEffect
+			status = http.StatusLocked
+		}
+		http.Error(w, "try again later", status)
 	case err != nil:
 		stage.Say(p.name, "%v", err)
 		http.Error(w, "the shop has a problem", http.StatusInternalServerError)

@@ -60,17 +60,6 @@ func (s *Setup) warnTo(log *slog.Logger, topic string, w Warning) {
 	}
 }
 
-// WarnIfRepeated is Warn for a mistake that takes two calls: it ignores the first call with a topic. If log isn't nil, it
-// logs there.
-func (s *Setup) WarnIfRepeated(log *slog.Logger, topic string, w Warning) {
-	if s.log == nil {
-		return
-	}
-	if _, isFirst := s.repeats.Admit("first call", topic, repeat.Forever); !isFirst {
-		s.warnTo(log, topic, w)
-	}
-}
-
 // CheckUnit warns if d probably lacks its unit. what names the duration, and must be a constant.
 func (s *Setup) CheckUnit(what string, d time.Duration) { s.CheckUnitTo(nil, what, d) }
 

@@ -117,6 +117,9 @@ const storeBackoff = 200 * time.Millisecond
 
 // run calls fn, stores its result and releases the lock. ctx is never canceled.
 func (c call) run(ctx context.Context) (Outcome, error) {
+	if m, ok := ctx.Value(markerKey(c.lock.Name())).(*Marker); ok {
+		return c.runMarked(ctx, m)
+	}
 	obj, isRetrying := c.lock.Object(), false
 	defer func() {
 		if !isRetrying {

@@ -2,9 +2,11 @@ package result
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/core"
+	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -14,21 +16,12 @@ import (
 // call Peek without a public method.
 var ServicesOf func(client any) *core.Services
 
-// State is how far an operation has got.
-type State int
-
-// The states of an operation.
-const (
-	Absent  State = iota // no result, and the lock is free
-	Running              // no result, and the lock is held
-	Stored
-)
-
-// Status describes an operation.
+// Status describes an operation. The zero value means that it has no result and isn't running.
 type Status struct {
-	State State
-	Label string // of the call that is Running; see WithLabel
-	Value []byte // if it is Stored
+	IsLocked bool
+	Label    string // of the call that has the lock; see WithLabel
+	IsStored bool
+	Value    []byte // the result or a marker
 }
 
 // Peek returns the status of the operation with the given name, without locking it. Errors are those of Object.ReadScript.
@@ -39,21 +32,22 @@ func Peek(ctx context.Context, svc *core.Services, name string) (Status, error) 
 	if err != nil {
 		return Status{}, err
 	}
-	if text, ok := reply.Val.(string); ok {
-		value, found := []byte(text), true
-		if svc.Runner.Server(lock.RedisKey()).MayWait() { // Load makes sure that they have it
-			value, found, err = Load(ctx, lock, "")
-		}
-		if !found {
-			return Status{}, err
-		}
-		return Status{State: Stored, Value: value}, nil
+	parts, _ := reply.Val.([]any)
+	if len(parts) != 2 {
+		return Status{}, fmt.Errorf("holdfast: read the result of %s: unexpected reply of type %T", errs.Quote(name), reply.Val)
 	}
-	if holders, _ := reply.Val.([]any); len(holders) > 0 {
+	var status Status
+	if holders, _ := parts[1].([]any); len(holders) > 0 {
 		holder, _ := holders[0].(string)
-		return Status{State: Running, Label: owner.LabelIn(holder)}, nil
+		status.IsLocked, status.Label = true, owner.LabelIn(holder)
 	}
-	return Status{}, nil
+	if text, ok := parts[0].(string); ok {
+		status.Value, status.IsStored = []byte(text), true
+		if svc.Runner.Server(lock.RedisKey()).MayWait() { // Load makes sure that the replicas have it
+			status.Value, status.IsStored, err = Load(ctx, lock, "")
+		}
+	}
+	return status, err
 }
 
 // labelKey is the context key of the label for a name.

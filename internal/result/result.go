@@ -7,6 +7,7 @@ import (
 	"embed"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
@@ -19,13 +20,20 @@ import (
 var lua embed.FS
 
 var (
-	loadScript  = lock.LoadForHolder(lua, "load.lua")
-	peekScript  = script.Load(lua, "peek.lua")
-	storeScript = lock.LoadForHolder(lua, "store.lua")
+	loadScript    = lock.LoadForHolder(lua, "load.lua")
+	markScript    = lock.LoadForHolder(lua, "mark.lua")
+	peekScript    = script.Load(lua, "peek.lua")
+	replaceScript = script.Load(lua, "replace.lua")
+	storeScript   = lock.LoadForHolder(lua, "store.lua")
 )
 
+// Key returns the key in Redis of the result with the given name.
+func Key(svc *core.Services, name string) string { return resultKey(object.New(svc, name)) }
+
+func resultKey(lock *object.Object) string { return keys.Private(lock.RedisKey(), "result") }
+
 func scriptKeys(lock *object.Object) []string {
-	return keys.WithMigrationGuard(lock.RedisKey(), keys.Private(lock.RedisKey(), "result"))
+	return keys.WithMigrationGuard(lock.RedisKey(), resultKey(lock))
 }
 
 // Load returns the stored result, and reports whether there is one. holder is the caller's holder ID, or empty.

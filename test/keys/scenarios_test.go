@@ -57,8 +57,8 @@ var scenarios = []scenario{
 	{"Idempotent", name, idempotent},
 	{"RunJob", name, runJob},
 	{"Idempotency", `idempotency:[\w:-]+`, idempotency},
-	{"RateLimit with Limit", `ratelimit:[\w:-]+`, rateLimit(holdfasthttp.RateLimitConfig{Limit: 1, Per: time.Hour})},
-	{"RateLimit with Limits", `ratelimit:[\w:-]+`, rateLimit(holdfasthttp.RateLimitConfig{Limits: planLimits})},
+	{"RateLimit with Limit", `ratelimit:[\w:-]+`, rateLimit(holdfasthttp.RateLimitConfig{Name: "default", Limit: 1, Per: time.Hour})},
+	{"RateLimit with Limits", `ratelimit:[\w:-]+`, rateLimit(holdfasthttp.RateLimitConfig{Name: "default", Limits: planLimits})},
 	{everyClient, name, diagnostics},
 }
 
@@ -320,7 +320,10 @@ func idempotency(s *stage) {
 	once, err := holdfasthttp.Idempotency(s.client(), holdfasthttp.IdempotencyConfig{Caller: caller})
 	s.ok(err)
 	var duplicate int
-	h := once(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { duplicate = post(once(http.NotFoundHandler())) }))
+	h := once(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		duplicate = post(once(http.NotFoundHandler()))
+		w.WriteHeader(http.StatusOK)
+	}))
 	require.Equal(s, http.StatusOK, post(h))
 	require.Equal(s, http.StatusConflict, duplicate)
 	require.Equal(s, http.StatusOK, post(h))

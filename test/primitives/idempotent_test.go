@@ -34,7 +34,7 @@ func TestIdempotentTakesAStringLockForBusy(t *testing.T) {
 	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 	status, err := result.Peek(ctx, result.ServicesOf(with), "n")
 	require.NoError(t, err)
-	require.Equal(t, result.Running, status.State)
+	require.Equal(t, result.Status{IsLocked: true}, status)
 
 	requireInvalid(without)
 	require.NoError(t, rdb.Persist(ctx, "n").Err())

@@ -17,6 +17,7 @@ import (
 var middleware = kind{"middleware", limiters, false, func(c *holdfast.Client, name string, capacity int64, per time.Duration) primitive {
 	return primitive{acquire: func(ctx context.Context, _ int64, _ time.Duration) (func() error, error) {
 		limit, err := holdfasthttp.RateLimit(c, holdfasthttp.RateLimitConfig{
+			Name:  "default",
 			Limit: capacity, Per: 1000 * per, FailClosed: true, Log: slog.New(slog.DiscardHandler),
 			Key: func(*http.Request) string { return name },
 		})

@@ -132,8 +132,8 @@ func TestBurstWithReplicasDelaysNeitherWaitNorExtend(t *testing.T) {
 // A request of the flood is held back for longer than Timeout. The server replies to others meanwhile.
 func TestRateLimitFailsOpenOnlyOnASilentServer(t *testing.T) {
 	for kind, cfg := range map[string]holdfasthttp.RateLimitConfig{
-		"limiter": {Limit: 1, Per: time.Hour},
-		"quota":   {Limits: func(*http.Request) []rquota.Limit { return []rquota.Limit{rquota.Rate("r", 1, time.Hour)} }},
+		"limiter": {Name: "api", Limit: 1, Per: time.Hour},
+		"quota":   {Name: "api", Limits: func(*http.Request) []rquota.Limit { return []rquota.Limit{rquota.Rate("r", 1, time.Hour)} }},
 	} {
 		t.Run(kind, func(t *testing.T) {
 			bubble.Play(t, func(s *bubble.Scene) {
@@ -175,6 +175,7 @@ func TestRateLimitTreatsALastingOverloadAsAFailure(t *testing.T) {
 		const timeout, rate = 250 * time.Millisecond, 4000
 		s.Servers[0].SetScriptTime(500 * time.Microsecond)
 		limited, err := holdfasthttp.RateLimit(s.Connect(), holdfasthttp.RateLimitConfig{
+			Name:  "default",
 			Limit: 1, Per: time.Hour, Key: func(r *http.Request) string { return r.Host }, Log: slog.New(slog.DiscardHandler),
 		})
 		require.NoError(s, err)

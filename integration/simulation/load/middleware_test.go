@@ -50,7 +50,7 @@ func TestMiddlewareUnderLoad(t *testing.T) {
 
 func middlewareTarget(t *testing.T, p process, limit int64, per time.Duration) load.Target {
 	everybody, log := func(*http.Request) string { return "" }, slog.New(slog.DiscardHandler)
-	limited, err := holdfasthttp.RateLimit(p[0], holdfasthttp.RateLimitConfig{Limit: limit, Per: per, Key: everybody, FailClosed: true, Log: log})
+	limited, err := holdfasthttp.RateLimit(p[0], holdfasthttp.RateLimitConfig{Name: "default", Limit: limit, Per: per, Key: everybody, FailClosed: true, Log: log})
 	require.NoError(t, err)
 	once, err := holdfasthttp.Idempotency(p[0], holdfasthttp.IdempotencyConfig{Caller: everybody, Log: log})
 	require.NoError(t, err)

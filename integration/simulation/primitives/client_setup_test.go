@@ -163,10 +163,10 @@ func durationInputs() map[string]input[time.Duration] {
 			return serve(holdfasthttp.Idempotency(c, holdfasthttp.IdempotencyConfig{Caller: anyCaller, Keep: d}))
 		}),
 		"RateLimitConfig.Per": argument(warns, func(_ ctx, c client, d dur) error {
-			return serve(holdfasthttp.RateLimit(c, holdfasthttp.RateLimitConfig{Key: anyCaller, Limit: 1, Per: d}))
+			return serve(holdfasthttp.RateLimit(c, holdfasthttp.RateLimitConfig{Name: "default", Key: anyCaller, Limit: 1, Per: d}))
 		}),
 		"RateLimitConfig.Timeout": argument(refuses, func(_ ctx, c client, _ dur) error {
-			return serve(holdfasthttp.RateLimit(c, holdfasthttp.RateLimitConfig{Key: anyCaller, Limit: 1, Per: time.Hour, Timeout: 250}))
+			return serve(holdfasthttp.RateLimit(c, holdfasthttp.RateLimitConfig{Name: "default", Key: anyCaller, Limit: 1, Per: time.Hour, Timeout: 250}))
 		}),
 	}
 	acquisitions(inputs, "Lease", holdfast.Lease)

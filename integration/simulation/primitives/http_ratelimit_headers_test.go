@@ -21,6 +21,7 @@ func TestAnnouncedTimesEndAtTheNextToken(t *testing.T) {
 	play(t, func(s scene) {
 		plan := []rquota.Limit{rquota.Rate("slow", 10, 10*time.Hour).Burst(2), rquota.Window("day", 1000, 24*time.Hour)}
 		limit, err := holdfasthttp.RateLimit(s.Connect(), holdfasthttp.RateLimitConfig{
+			Name:   "default",
 			Key:    func(*http.Request) string { return watchedName },
 			Limits: func(*http.Request) []rquota.Limit { return plan },
 		})
@@ -48,7 +49,8 @@ func TestAnnouncedTimesEndAtTheNextToken(t *testing.T) {
 func TestClientThatObeysTheFieldGetsTheRateOfASmallBucket(t *testing.T) {
 	play(t, func(s scene) {
 		limit, err := holdfasthttp.RateLimit(s.Client(s.Dial(0, bubble.Instant)), holdfasthttp.RateLimitConfig{
-			Key: func(*http.Request) string { return watchedName },
+			Name: "default",
+			Key:  func(*http.Request) string { return watchedName },
 			Limits: func(*http.Request) []rquota.Limit {
 				return []rquota.Limit{rquota.Rate("rate", 100, time.Second).Burst(1), rquota.Month("month", 1000, time.UTC)}
 			},
@@ -76,6 +78,7 @@ func TestLimitsHoldInAFloodWithFewCommands(t *testing.T) {
 		rdb := s.Dial(0, bubble.RoundTrip)
 		rdb.AddHook(&sent)
 		limit, err := holdfasthttp.RateLimit(s.Client(rdb), holdfasthttp.RateLimitConfig{
+			Name:   "default",
 			Key:    func(*http.Request) string { return watchedName },
 			Limits: func(*http.Request) []rquota.Limit { return []rquota.Limit{rquota.Rate("day", allowed, 24*time.Hour)} },
 		})

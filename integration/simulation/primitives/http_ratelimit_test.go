@@ -26,6 +26,7 @@ import (
 // limited returns a function that sends a request for a key to a server with the middleware.
 func (s scene) limited(c *holdfast.Client, limit int64, per time.Duration) func(key string) *httptest.ResponseRecorder {
 	middleware, err := holdfasthttp.RateLimit(c, holdfasthttp.RateLimitConfig{
+		Name:  "default",
 		Limit: limit, Per: per,
 		Key: func(r *http.Request) string { return r.Host },
 		Log: slog.New(slog.NewTextHandler(logWriter{s}, nil)),

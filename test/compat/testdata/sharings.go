@@ -17,6 +17,7 @@ import (
 var sharings = map[string]func(n string, p pair){
 	"group":          shareGroup,
 	"results":        shareResults,
+	"marker":         shareMarker,
 	"quota":          shareQuota,
 	"expiring-token": shareExpiringTokens,
 	"limit":          shareLimit,
@@ -65,6 +66,16 @@ func shareResults(n string, p pair) {
 		})
 		equal("runs of a request", w.Body.String(), "1")
 	}
+}
+
+// shareMarker checks that neither process runs a request again that has left no response in this tree.
+func shareMarker(n string, p pair) {
+	if p.me == "new" {
+		post(n, "", func(http.ResponseWriter, *http.Request) {})
+	}
+	p.meet(n)
+	status := post(n, "", http.NotFound).Code
+	equal("is refused", status == http.StatusConflict || status == http.StatusInternalServerError, true)
 }
 
 // shareQuota checks that both processes count in one quota.
