@@ -1,18 +1,23 @@
 package holdfast_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"log/slog"
-	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
+	"github.com/stretchr/testify/assert"
+	"golang.org/x/sync/errgroup"
+
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+	"github.com/holdfast-go/holdfast/rquota"
 )
 
 // keyHook replaces each key of a script, before and after the next hook. A nil function keeps the keys.
@@ -46,53 +51,68 @@ func replaceKeys(with func(key string) any, cmds ...redis.Cmder) {
 	}
 }
 
-func TestDiagnoseNamesAHookWhoseKeysAreDenied(t *testing.T) {
-	t.Parallel()
-	rdb := redistest.Start(t).Client(t)
-	require.NoError(t, rdb.Do(t.Context(), "acl", "setuser", "default", "resetkeys", "~holdfast*").Err())
-	rdb.AddHook(keyHook{before: func(key string) any { return "app:" + key }})
-	client, err := holdfast.New(rdb, holdfast.WithLogger(slog.New(slog.DiscardHandler)), holdfast.WithCommandTimeout(redistest.Hang))
-	require.NoError(t, err)
-	defer client.Close()
-	checks, err := client.Diagnose(t.Context())
-	require.NoError(t, err)
-	require.Contains(t, fmt.Sprint(checks), "a go-redis hook changes keys")
-}
-
-func TestHookThatChangesKeysIsReportedOnce(t *testing.T) {
+func TestHookThatChangesKeysIsRefused(t *testing.T) {
 	t.Parallel()
 	prefix := func(key string) any { return "app:" + key }
 	for name, tc := range map[string]struct {
-		hook    keyHook
-		reports int
+		hook keyHook
+		want error
 	}{
-		"a prefix":           {keyHook{before: prefix}, 1},
-		"a prefix, restored": {keyHook{before: prefix, after: func(key string) any { return strings.TrimPrefix(key, "app:") }}, 1},
-		"a prefixed pointer": {keyHook{before: func(key string) any { return new("app:" + key) }}, 1},
-		"bytes":              {keyHook{before: func(key string) any { return []byte(key) }}, 0},
-		"a pointer":          {keyHook{before: func(key string) any { return &key }}, 0},
-		"masked afterwards":  {keyHook{after: func(string) any { return "?" }}, 0},
+		"a prefix":           {keyHook{before: prefix}, holdfast.ErrInvalid},
+		"a prefix, restored": {keyHook{before: prefix, after: func(key string) any { return strings.TrimPrefix(key, "app:") }}, holdfast.ErrInvalid},
+		"a prefixed pointer": {keyHook{before: func(key string) any { return new("app:" + key) }}, holdfast.ErrInvalid},
+		"bytes":              {keyHook{before: func(key string) any { return []byte(key) }}, nil},
+		"a pointer":          {keyHook{before: func(key string) any { return &key }}, nil},
+		"masked afterwards":  {keyHook{after: func(string) any { return "?" }}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			rdb := redistest.Start(t).Client(t)
+			ctx, rdb := t.Context(), redistest.Start(t).Client(t)
 			rdb.AddHook(tc.hook)
-			var log strings.Builder
-			logger := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelError}))
-			client, err := holdfast.New(rdb, holdfast.WithLogger(logger), holdfast.WithCommandTimeout(redistest.Hang))
-			require.NoError(t, err)
-			checks, err := client.Diagnose(t.Context()) // its own probes find the hook
-			require.NoError(t, err)
-			connection := checks[slices.IndexFunc(checks, func(c holdfast.Check) bool { return c.Name == "connection" })]
-			require.Equal(t, tc.reports > 0, connection.Status == holdfast.CheckWarning, connection)
-			require.Equal(t, tc.reports, strings.Count(connection.Advice, "WithPrefix"))
-
-			require.NoError(t, client.Ping(t.Context()))
-			for _, name := range []string{"a", "b"} {
-				require.NoError(t, client.Lock(name).Do(t.Context(), func(context.Context) error { return nil }))
+			for what, first := range map[string]func(*holdfast.Client) error{
+				"Ping":      func(c *holdfast.Client) error { return c.Ping(ctx) },
+				"lock":      func(c *holdfast.Client) error { return c.Lock("a").Do(ctx, nothing) },
+				"semaphore": func(c *holdfast.Client) error { return c.Semaphore("b").WithDefault(1).Acquire(ctx, 1) },
+				"quota": func(c *holdfast.Client) error {
+					_, err := c.Quota("c", rquota.Rate("r", 1, time.Hour)).Allow(ctx)
+					return err
+				},
+			} {
+				err := first(clienttest.New(t, rdb))
+				require.ErrorIs(t, err, tc.want, what)
+				if tc.want != nil {
+					require.ErrorContains(t, err, "without the hook, and WithPrefix", what)
+					require.NotErrorIs(t, err, holdfast.ErrUncertain, what)
+					require.Zero(t, rdb.DBSize(ctx).Val(), what)
+				}
 			}
-			require.NoError(t, client.Close())
-			require.Equal(t, tc.reports, strings.Count(log.String(), "a go-redis hook changes keys"), log.String())
 		})
 	}
 }
+
+func TestHookThatChangesOneKeyStopsAcquisitionsButNoRelease(t *testing.T) {
+	t.Parallel()
+	ctx, rdb := t.Context(), redistest.Start(t).Client(t)
+	rdb.AddHook(keyHook{before: func(key string) any { return strings.ReplaceAll(key, "changed", "other") }})
+	c := clienttest.New(t, rdb)
+	var calls errgroup.Group
+	var holds []*holdfast.Hold
+	for i := range 50 {
+		h, err := c.Lock(fmt.Sprint(i)).Lock(ctx)
+		require.NoError(t, err)
+		holds = append(holds, h)
+	}
+	for i, h := range holds { // so that they share batches
+		calls.Go(func() error { return cmp.Or(h.Extend(ctx, time.Hour), h.Unlock(ctx)) })
+		calls.Go(func() error {
+			assert.ErrorIs(t, c.Lock(fmt.Sprint("changed", i)).Do(ctx, nothing), holdfast.ErrInvalid)
+			return nil
+		})
+	}
+	require.NoError(t, calls.Wait())
+	require.Zero(t, rdb.DBSize(ctx).Val())
+	require.ErrorIs(t, c.Lock("a").Do(ctx, nothing), holdfast.ErrInvalid)
+	require.ErrorIs(t, c.Semaphore("b").WithDefault(1).Acquire(ctx, 1), holdfast.ErrInvalid)
+}
+
+func nothing(context.Context) error { return nil }

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/slip"
 	"github.com/holdfast-go/holdfast/internal/throttle"
 	"github.com/holdfast-go/holdfast/internal/timeouts"
 	"github.com/holdfast-go/holdfast/internal/transport"
@@ -45,7 +46,6 @@ type settings struct {
 	replicas  transport.Replicas
 	shedAbove int
 	label     string
-	prefix    string // of WithPrefix
 
 	givenLease, givenTokenTTL, givenReplicaTimeout time.Duration // before rounding
 
@@ -231,6 +231,9 @@ func WithTokenTTL(d time.Duration) Option {
 	if d < time.Second {
 		return invalidOption("WithTokenTTL(%v): the TTL must be at least 1s, and more than the server's clock can go back; omit the option to keep tokens forever", d)
 	}
+	if problem := slip.MissingUnit(d); problem != "" {
+		return invalidOption("WithTokenTTL: %s", problem)
+	}
 	return validOption(func(s *settings) { s.svc.TokenTTL, s.givenTokenTTL = lease.Round(d), d })
 }
 
@@ -281,12 +284,15 @@ func WithShardedPubSub(mode ShardedPubSub) Option {
 // WithPrefix adds a prefix to every name to form its Redis key. Use a different prefix for each application that
 // shares a server. The equivalent in Redisson is a NameMapper.
 //
-// The prefix is used as it is. A .env file can leave stray text in a value, such as a carriage return, quotes, a
-// trailing space or an unexpanded ${VARIABLE}. A process whose prefix has such text locks different keys than a process
-// with the clean prefix. So the client logs a warning about such a prefix, and [Client.Diagnose] warns too.
+// A prefix is invalid if it has what a .env file can leave in a value, such as a carriage return, quotes, a trailing space or
+// an unexpanded ${VARIABLE}. Its process would lock other keys than a process with the clean prefix.
 func WithPrefix(prefix string) Option {
+	if cause := slip.PrefixCause(prefix); cause != "" {
+		return invalidOption("WithPrefix(%s): the prefix has %s, so processes with the clean prefix would lock other keys; correct it. "+
+			"If running processes have this prefix, stop them first, or keep it with WithNameMapper", errs.Quote(prefix), cause)
+	}
 	prefix = strings.Clone(prefix)
-	return validOption(func(s *settings) { s.prefix, s.svc.MapName = prefix, func(name string) string { return prefix + name } })
+	return WithNameMapper(func(name string) string { return prefix + name })
 }
 
 // WithNameMapper sets the function that maps a name to its Redis key. It must be a pure function, and services that
@@ -298,7 +304,7 @@ func WithNameMapper(key func(name string) string) Option {
 	if key == nil {
 		return invalidOption("WithNameMapper(nil): omit the option instead")
 	}
-	return validOption(func(s *settings) { s.prefix, s.svc.MapName = "", key })
+	return validOption(func(s *settings) { s.svc.MapName = key })
 }
 
 // WithLabel sets a human-readable name for the client, such as "orders-7f9c". The default is

@@ -154,7 +154,7 @@ type Result struct {
 //     if Redis refuses to store the result. If fn has succeeded, Result.Value is still its value.
 //   - [ErrNotReplicated] if the call finds a stored result, but too few replicas acknowledge that result. The call then
 //     returns this error instead of the result.
-//   - [ErrInvalid] if fn is nil, or keep is less than a millisecond.
+//   - [ErrInvalid] if fn is nil, or keep is less than a millisecond or lacks its unit.
 //   - The other errors of TryLock.
 func (c *Client) Idempotent(ctx context.Context, name string, keep time.Duration,
 	fn func(context.Context) ([]byte, error), opts ...rlock.Option,
@@ -162,7 +162,7 @@ func (c *Client) Idempotent(ctx context.Context, name string, keep time.Duration
 	if fn == nil {
 		return Result{}, errs.Invalid("Idempotent %s: the function is nil", errs.Quote(name))
 	}
-	if err := lease.Check(keep, "time to keep the result"); err != nil {
+	if err := lease.CheckKept(keep, "time to keep the result"); err != nil {
 		return Result{}, err
 	}
 	c.services.Setup.CheckUnit(core.KeepTime, keep)

@@ -123,7 +123,6 @@ func (s *settings) warn(longDelays []dial.Delay) (checks []checkup.Check) {
 		s.svc.Setup.Warn(w.Detail, w)
 		checks = append(checks, checkup.Check{Name: name, Status: checkup.Warning, Detail: w.Detail, Advice: w.Advice})
 	}
-	s.svc.Setup.CheckPrefix(s.prefix) // Diagnose has its own check, which also covers a name mapper
 	for _, d := range longDelays {
 		add(checkup.Connection, longDelayWarning(d))
 	}

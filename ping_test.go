@@ -333,19 +333,13 @@ func TestReplicaTimeoutWithoutUnitIsLoggedAndDiagnosed(t *testing.T) {
 	require.Contains(t, check.Advice, "100*time.Millisecond")
 }
 
-func TestLeftoversInThePrefixAreDiagnosed(t *testing.T) {
+func TestLeftoversInThePrefixAreRefused(t *testing.T) {
 	t.Parallel()
-	for want, option := range map[string]holdfast.Option{
-		`prefix "app:\r" has a carriage return`: holdfast.WithPrefix("app:\r"),
-		`prefix "${APP}:" has a variable`:       holdfast.WithPrefix("${APP}:"),
-		`prefix "'app':" has quotes`:            holdfast.WithNameMapper(func(name string) string { return "'app':" + name }),
-		`has white space`:                       holdfast.WithNameMapper(func(name string) string { return name + ":app " }),
-	} {
-		client := clienttest.Connect(t, option, holdfast.WithLogger(slog.New(slog.DiscardHandler)))
-		require.NoError(t, client.Ping(t.Context()))
-		check := diagnose(t, client)["connection"]
-		require.Equal(t, holdfast.CheckWarning, check.Status)
-		require.Contains(t, check.Detail, want)
+	for prefix, cause := range map[string]string{"app:\r": "a carriage return", "${APP}:": "a variable", `"app":`: "quotes"} {
+		_, err := holdfast.Open(redistest.For(t).URL(), holdfast.WithPrefix(prefix))
+		require.ErrorIs(t, err, holdfast.ErrInvalid)
+		require.ErrorContains(t, err, "has "+cause)
+		require.ErrorContains(t, err, "stop them first, or keep it with WithNameMapper")
 	}
 }
 

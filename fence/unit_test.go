@@ -19,6 +19,7 @@ func TestKeepFenceWarnsOnceOfAMissingUnit(t *testing.T) {
 	for _, d := range []time.Duration{0, time.Second, 30 * 24 * time.Hour, 30 * dayInMillis, 30 * dayInMillis} {
 		require.NoError(t, KeepFence(d)(&Values{}))
 	}
+	require.ErrorContains(t, KeepFence(14*dayInMillis)(&Values{}), "lacks its unit")
 	require.Equal(t, 1, strings.Count(logged.String(), "may lack its unit"))
 	require.Contains(t, logged.String(), "KeepFence is 2.592s")
 }

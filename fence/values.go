@@ -46,13 +46,16 @@ type ValuesOption func(*Values) error
 //
 // Set d far above the longest time that a holder's write can be delayed.
 // Once a fence has expired, an old token is accepted. A d that looks like days in milliseconds, without a unit,
-// causes a warning to slog.Default.
+// is invalid, or causes a warning to slog.Default if it is whole milliseconds.
 func KeepFence(d time.Duration) ValuesOption {
 	return func(v *Values) error {
 		if d != 0 && d < time.Second {
 			return invalid("KeepFence(%v): must be 0 or at least 1s, and should far exceed any delay of a write", d)
 		}
 		if d > 0 && d < time.Minute && d%dayInMillis == 0 {
+			if d%time.Millisecond != 0 {
+				return invalid("KeepFence(%v) lacks its unit: write %d*time.Millisecond, because a number without a unit means nanoseconds", d, int64(d))
+			}
 			warnOfUnit.Do(func() {
 				slog.Warn("holdfast: a duration may lack its unit", "detail", fmt.Sprintf("KeepFence is %v", d),
 					"advice", fmt.Sprintf("give it a unit, as in %d*time.Millisecond: a number without a unit means nanoseconds", int64(d)))

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/result"
+	"github.com/holdfast-go/holdfast/internal/slip"
 )
 
 // IdempotencyConfig configures [Idempotency]. Caller is required.
@@ -93,6 +94,8 @@ func Idempotency(client *holdfast.Client, cfg IdempotencyConfig) (Middleware, er
 		return nil, errs.Invalid("Idempotency needs a client and a Caller function")
 	case cfg.Keep < time.Millisecond:
 		return nil, errs.Invalid("Idempotency: Keep (%v) must be at least a millisecond: is a unit missing, as in 24*time.Hour?", cfg.Keep)
+	case slip.MissingUnit(cfg.Keep) != "":
+		return nil, errs.Invalid("Idempotency: Keep %s", slip.MissingUnit(cfg.Keep))
 	case cfg.MaxRequestBytes < 0 || cfg.MaxResponseBytes < 0:
 		return nil, errs.Invalid("Idempotency: MaxRequestBytes and MaxResponseBytes must not be negative")
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/result"
+	"github.com/holdfast-go/holdfast/internal/slip"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/rquota"
 )
@@ -112,6 +113,8 @@ func RateLimit(client *holdfast.Client, cfg RateLimitConfig) (Middleware, error)
 		return nil, errs.Invalid("RateLimit: Limit is %d; it must be between 1 and %d, unless Limits is set", cfg.Limit, maxLimit)
 	case cfg.Limits == nil && cfg.Per < time.Millisecond:
 		return nil, errs.Invalid("RateLimit: Per (%v) must be at least a millisecond: is a unit missing, as in time.Minute?", cfg.Per)
+	case slip.MissingUnit(cfg.Per) != "":
+		return nil, errs.Invalid("RateLimit: Per %s", slip.MissingUnit(cfg.Per))
 	case cfg.Timeout < time.Millisecond:
 		return nil, errs.Invalid("RateLimit: Timeout (%v) must be at least a millisecond: is a unit missing, as in time.Second?", cfg.Timeout)
 	case cfg.Name == "":

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/slip"
 )
 
 // Kind determines which clients share the permits of a limiter.
@@ -95,6 +96,10 @@ func (l *Limiter) rateArgs(k Kind, n int64, per time.Duration, opts []RateOption
 	case per < time.Millisecond:
 		return nil, l.obj.Invalid(opSetRate,
 			"interval %v is less than a millisecond: is a unit missing, as in 5*time.Second?", per)
+	case slip.MissingUnit(per) != "":
+		return nil, l.obj.Invalid(opSetRate, "interval %s", slip.MissingUnit(per))
+	case slip.MissingUnit(c.KeepAlive) != "":
+		return nil, l.obj.Invalid(opSetRate, "keep alive %s", slip.MissingUnit(c.KeepAlive))
 	case c.KeepAlive < 0:
 		return nil, l.obj.Invalid(opSetRate, "keep alive %v is negative: omit it to keep the limiter forever", c.KeepAlive)
 	case c.KeepAlive > 0 && lease.Round(c.KeepAlive) < c.Interval:

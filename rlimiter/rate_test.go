@@ -31,7 +31,7 @@ func TestRateIsSetOnce(t *testing.T) {
 	require.NoError(t, err)
 	require.False(t, there)
 
-	set(t, a, 3, 1500*time.Microsecond, rlimiter.KeepAlive(time.Hour))
+	set(t, a, 3, 1501*time.Microsecond, rlimiter.KeepAlive(time.Hour))
 	again, err := b.TrySetRate(ctx, rlimiter.PerClient, 9, time.Second)
 	require.NoError(t, err)
 	require.False(t, again)

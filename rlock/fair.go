@@ -33,7 +33,7 @@ func (f Factory) FairLock(name string, opts ...LockOption) *FairLock {
 
 var (
 	acquireFairScript = script.Load(lua, "lib_holder.lua", "lib_queue.lua", "lib_tickets.lua", "acquire_fair.lua")
-	releaseFairScript = script.Load(lua, "lib_holder.lua", "lib_queue.lua", "release_fair.lua")
+	releaseFairScript = script.New("release_fair.lua", lock.DataScript+script.Read(lua, "lib_holder.lua", "lib_queue.lua", "release_fair.lua"))
 	forceFairScript   = script.Load(lua, "lib_holder.lua", "lib_queue.lua", "force_fair.lua")
 	dequeueScript     = script.Load(lua, "lib_holder.lua", "lib_queue.lua", "lib_tickets.lua", "dequeue.lua")
 )
@@ -76,7 +76,7 @@ func fairKind(timeout time.Duration) *lock.Kind {
 		return script.NewCall(acquireFairScript, queueKeys(a.Key), append(argv, a.Batch.Requeue)...)
 	}
 	k.Release = func(a lock.Args) script.Call {
-		return script.NewCall(releaseFairScript, queueKeys(a.Key), a.HolderID, a.Channel, a.ReservedUntil)
+		return script.NewCall(releaseFairScript, queueKeys(a.Key), a.HolderID, a.Channel, a.ReservedUntil, a.MaxLease.Milliseconds())
 	}
 	k.ForceRelease = func(a lock.Args) script.Call {
 		return script.NewCall(forceFairScript, queueKeys(a.Key), a.Holders[0], a.Channel, a.Deadline)

@@ -138,10 +138,10 @@ func (h *Hold) extend(ctx context.Context, d time.Duration) error {
 // AtLeast never shortens a minimum hold time. It updates Redis in the background and doesn't block.
 //
 // Errors:
-//   - ErrInvalid if d is less than a millisecond.
+//   - ErrInvalid if d is less than a millisecond, or lacks its unit.
 //   - ErrNotHeld if the hold has ended. If it was lost, the error also matches ErrLost.
 func (h *Hold) AtLeast(d time.Duration) error {
-	if err := lease.Check(d, "minimum hold time"); err != nil {
+	if err := lease.CheckKept(d, "minimum hold time"); err != nil {
 		return err
 	}
 	h.checkUnit("AtLeast", d)

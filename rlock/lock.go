@@ -46,7 +46,7 @@ func plainKindOf(s plainScripts) *lock.Kind {
 			return script.NewCall(s.update, []string{a.Key}, a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes)
 		},
 		Release: func(a lock.Args) script.Call {
-			return script.NewCall(s.release, []string{a.Key}, a.Clients.Append(a.HolderID, a.Channel, a.ReservedUntil)...)
+			return script.NewCall(s.release, []string{a.Key}, a.Clients.Append(a.HolderID, a.Channel, a.ReservedUntil, a.MaxLease.Milliseconds())...)
 		},
 		ForceRelease: func(a lock.Args) script.Call {
 			return script.NewCall(s.force, []string{a.Key}, a.Holders[0], a.Channel, a.Deadline)
@@ -72,7 +72,7 @@ var lua embed.FS
 var (
 	acquireScript  = lock.LoadQueued(lua, "acquire.lua")
 	updateScript   = script.Load(lua, "lib_holder.lua", "update.lua")
-	releaseScript  = lock.LoadQueued(lua, "release.lua")
+	releaseScript  = loadRelease("release.lua")
 	forceScript    = script.Load(lua, "lib_holder.lua", "force.lua")
 	transferScript = script.Load(lua, "lib_holder.lua", "transfer.lua")
 	renewScript    = script.Load(lua, "renew.lua")
@@ -153,4 +153,9 @@ func (l *single) TTL(ctx context.Context) (time.Duration, error) { return l.lock
 // the hold was lost before fn returned. See [Locker.Do] for other errors.
 func (l *single) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error {
 	return do(ctx, l, fn, opts)
+}
+
+// loadRelease is lock.LoadQueued for the release of a plain lock.
+func loadRelease(names ...string) *script.Script {
+	return script.New("release.lua", lock.QueueScript+lock.DataScript+script.Read(lua, names...))
 }

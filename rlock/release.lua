@@ -5,7 +5,8 @@
 -- ARGV[2]  channel         where to publish the release; '': don't publish
 -- ARGV[3]  reserved_until  server time in ms until which the lock stays reserved, under the holder ID
 --                          done.<holder>; 0: free it now
--- ARGV[4 and 5]            for the queue of clients; see queue.lua
+-- ARGV[4]  lease           the longest that this client has asked for, in ms; see lib_data.lua
+-- ARGV[5 and 6]            for the queue of clients; see queue.lua
 --
 -- Returns  subscribers  released; -1: PUBLISH was rejected
 --          {1, 0, subscribers, '', status}  the same, if the queue was used
@@ -20,8 +21,11 @@ if reserved_until ~= '0' then
   local time = redis.call('TIME')
   ttl = reserved_until - (time[1] * 1000 + math.floor(time[2] / 1000))
 end
-if ttl > 0 or redis.call('HDEL', lock, holder) == 0 then
-  local current = redis.call('HLEN', lock) == 1 and redis.call('HKEYS', lock)[1] or ''
+local fields = redis.call('HLEN', lock)
+if fields > 1 and redis.call('HDEL', lock, holder) == 1 then -- no mark: the other fields keep the name from being acquired
+  spare_data(lock, redis.call('HKEYS', lock), ARGV[4])
+elseif ttl > 0 or redis.call('HDEL', lock, holder) == 0 then
+  local current = fields == 1 and redis.call('HKEYS', lock)[1] or ''
   local client, own_seq = string.match(holder, '^([^:]*):.*:(%d+)$')
   local current_client, seq = string.match(current, '^([^:]*):.*:(%d+)$')
   if current_client ~= client or tonumber(seq) > tonumber(own_seq) then
@@ -43,7 +47,7 @@ end
 -- pcall: a user without ACL permissions for the channel must still be able to unlock.
 local subscribers = redis.pcall('PUBLISH', channel, '0')
 subscribers = type(subscribers) == 'number' and subscribers or -1
-local queue = open_queue(4, subscribers > 0)
+local queue = open_queue(5, subscribers > 0)
 if not queue then
   return subscribers -- released
 end

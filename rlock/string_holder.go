@@ -27,7 +27,7 @@ var stringsKind = func() *lock.Kind {
 	const primary, guard = "string_primary.lua", "string_holder.lua"
 	k := plainKindOf(plainScripts{
 		acquire:  lock.LoadQueued(lua, primary, "acquire_string.lua", "acquire.lua"),
-		release:  lock.LoadQueued(lua, primary, guard, "release.lua"),
+		release:  loadRelease(primary, guard, "release.lua"),
 		update:   script.Load(lua, primary, guard, "lib_holder.lua", "update.lua"),
 		force:    script.Load(lua, primary, guard, "lib_holder.lua", "force.lua"),
 		transfer: script.Load(lua, primary, guard, "lib_holder.lua", "transfer.lua"),

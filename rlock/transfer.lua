@@ -25,6 +25,8 @@ if ttl <= 0 then
   return { 3, now } -- deadline passed
 end
 local current = redis.call('HLEN', lock) == 1 and redis.call('HKEYS', lock)[1]
+  or redis.call('HEXISTS', lock, from) == 1 and from -- beside an application's fields, which the release will spare
+  or redis.call('HEXISTS', lock, to) == 1 and to
 if not current then
   require_primary(lock)
   return { 0, now } -- not held

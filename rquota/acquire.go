@@ -44,7 +44,7 @@ const (
 //   - ErrNotReplicated: unlike with Allow, the charge is refunded, under the rules of [Grant.Settle]
 //   - the other errors of [Quota.Allow]
 func (q *Quota) Acquire(ctx context.Context, costs ...Amount) (*Grant, error) {
-	if err := q.obj.ValidateOpen(ctx, opAcquire); err != nil {
+	if err := q.obj.ValidateAcquire(ctx, opAcquire); err != nil {
 		return nil, err
 	}
 	amounts, err := q.costsOf(costs)

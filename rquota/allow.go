@@ -52,7 +52,7 @@ type State struct {
 //   - ErrNotReplicated: too few replicas acknowledged the charge, which is not refunded
 //   - ErrDenied, ErrClosed, or the context's error
 func (q *Quota) Allow(ctx context.Context, costs ...Amount) (Decision, error) {
-	if err := q.obj.ValidateOpen(ctx, opAcquire); err != nil {
+	if err := q.obj.ValidateAcquire(ctx, opAcquire); err != nil {
 		return Decision{}, err
 	}
 	amounts, err := q.costsOf(costs)

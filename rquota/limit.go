@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/slip"
 )
 
 const (
@@ -98,6 +99,8 @@ func (l Limit) problem() string {
 		return fmt.Sprintf("its burst is %d; that must be between 1 and %d", l.burst, int64(maxAmount))
 	case l.period < time.Millisecond || l.period > maxPeriod:
 		return fmt.Sprintf("its period is %v; that must be between a millisecond and ten years, such as time.Minute", l.period)
+	case slip.MissingUnit(l.period) != "":
+		return "its period " + slip.MissingUnit(l.period)
 	}
 	return ""
 }

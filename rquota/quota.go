@@ -57,7 +57,10 @@ type Quota struct {
 // Deprecated: For this module only. Use holdfast.Client.Quota.
 func New(s *core.Services, name string, limits ...Limit) *Quota {
 	q := &Quota{object.New(s, name), slices.Clone(limits)}
-	q.obj.SetInvalid(validateLimits(name, limits))
+	if err := validateLimits(name, limits); err != nil {
+		q.obj.SetInvalid(err)
+		return q
+	}
 	for _, l := range limits {
 		s.Setup.CheckUnit("the period of a quota's limit", l.period)
 	}

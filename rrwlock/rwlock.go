@@ -84,7 +84,7 @@ var lua embed.FS
 var (
 	acquireScript  = newScript(lock.QueueScript, "acquire.lua")
 	updateScript   = newScript("", "update.lua")
-	releaseScript  = newScript(lock.QueueScript, "release.lua")
+	releaseScript  = newScript(lock.QueueScript+lock.DataScript, "release.lua")
 	forceScript    = newScript("", "force.lua")
 	transferScript = newScript("", "transfer.lua")
 	dequeueScript  = newScript("", "dequeue.lua")
@@ -124,7 +124,7 @@ func newKind(id string, mode lock.Mode, heartbeatTimeout time.Duration, writer *
 		},
 		Release: func(a lock.Args) script.Call {
 			return script.NewCall(releaseScript, allKeys(a.Key),
-				a.Clients.Append(a.HolderID, a.Channel, readPhase.Milliseconds(), a.ReservedUntil)...)
+				a.Clients.Append(a.HolderID, a.Channel, readPhase.Milliseconds(), a.ReservedUntil, a.MaxLease.Milliseconds())...)
 		},
 		ForceRelease: func(a lock.Args) script.Call {
 			argv := []any{a.Deadline, a.Channel, readPhase.Milliseconds()}

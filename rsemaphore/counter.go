@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/slip"
 	"github.com/holdfast-go/holdfast/internal/wait"
 )
 
@@ -210,10 +211,13 @@ func (s counter) validateCount(opName string, n, minimum int64) error {
 	return nil
 }
 
-// validateTTL returns d in whole milliseconds, or ErrInvalid if d is not positive.
+// validateTTL returns d in whole milliseconds, or ErrInvalid if d is not positive or lacks its unit.
 func (s counter) validateTTL(opName string, d time.Duration) (int64, error) {
 	if d <= 0 {
 		return 0, s.obj.Invalid(opName, "TTL %v is not positive; use Delete to remove the semaphore", d)
+	}
+	if problem := slip.MissingUnit(d); problem != "" {
+		return 0, s.obj.Invalid(opName, "TTL %s", problem)
 	}
 	s.svc.Setup.CheckUnit("the TTL of a semaphore", d)
 	return lease.Round(d).Milliseconds(), nil

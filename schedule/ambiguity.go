@@ -1,9 +1,8 @@
 package schedule
 
 import (
-	"context"
+	"errors"
 	"fmt"
-	"log/slog"
 	"regexp"
 	"slices"
 	"strconv"
@@ -16,14 +15,16 @@ import (
 const (
 	causeAWS    = "the first of six fields is the second here, but the minute in AWS"
 	causeQuartz = "weekday 1 is Monday here, but Sunday in Quartz and AWS"
-	causeSpring = "either the day or the weekday is enough here, as in cron, but Spring requires both"
+	causeSpring = "either the day or the weekday is enough here, as in cron, but Spring requires both" + splitDays
 	causeComma  = "a space beside a comma begins another field, so the first field is the second; remove that space"
-	causeCron   = "either the day or the weekday is enough here, but cron requires both if one starts with *"
+	causeCron   = "either the day or the weekday is enough here, but cron requires both if one starts with *" + splitDays
 
-	causeLastDay    = "the job is due on the last day of the month, and also on each such weekday; FRIL is the last Friday"
-	causeStep       = "a step is larger than its field, so only the first value matches; use @every for such an interval"
-	causeHiddenLine = "the lines after a comment are ignored; give each expression its own job"
-	causeZone       = "@every counts from 1970 in UTC, whatever the zone; use cron fields for a local time"
+	causeLastDay    = "the job would be due on the last day of the month, and also on each such weekday" + splitDays
+	causeStep       = "a step is larger than its field, so only the first value matches; write that value, or use @every for such an interval"
+	causeHiddenLine = "the lines after a comment would be ignored; give each expression its own job"
+	causeZone       = "@every counts from 1970 in UTC, whatever the zone; omit the zone, or use cron fields for a local time"
+
+	splitDays = "; for either, give each its own job, and for both, check the day in the job"
 )
 
 // The number of Sunday.
@@ -55,40 +56,24 @@ type ambiguity struct {
 	same, other string
 }
 
-func (t timetable) warnIfAmbiguous(ctx context.Context, log *slog.Logger, name, expression string) {
-	a := t.ambiguity
+// err returns why the expression is refused, or nil.
+func (a ambiguity) err() error {
 	if a.cause == "" {
-		return
+		return nil
 	}
-	next, due := make([]string, 3), time.Now()
-	for i := range next {
-		due = t.next(due)
-		next[i] = due.Format("Mon " + time.RFC3339)
-	}
-	attrs := []slog.Attr{
-		slog.String("name", name), slog.String("expression", expression),
-		slog.String("cause", a.cause), slog.String("next", strings.Join(next, ", ")),
-	}
+	text := "it is ambiguous: " + a.cause
 	if a.same != "" {
-		attrs = append(attrs, slog.String("same_times", a.same))
+		text += fmt.Sprintf("; for this package's reading, write %q", a.same)
 	}
 	if a.other != "" {
-		attrs = append(attrs, slog.String("other_times", a.other))
+		text += fmt.Sprintf("; for the other reading, write %q", a.other)
 	}
-	log.LogAttrs(ctx, slog.LevelWarn, "schedule: you or other schedulers may read this expression differently; check its due times", attrs...)
+	return errors.New(text)
 }
 
-// needsDayName reports whether the weekday is ambiguous and is refused. A weekday that robfig/cron accepts only gets a warning.
+// needsDayName reports whether the weekday has a number, and a form that only Quartz has.
 func (f fields) needsDayName() bool {
-	numbered := weekdayNumber.MatchString(f.weekday)
-	switch {
-	case unnamedOccurrence.MatchString(f.weekday), numbered && f.year != "":
-		return true
-	case numbered && f.day == "?":
-		_, accepted := compileWithRobfig("0 0 ? * " + f.weekday)
-		return !accepted
-	}
-	return false
+	return unnamedOccurrence.MatchString(f.weekday) || f.year != "" && weekdayNumber.MatchString(f.weekday)
 }
 
 func (f fields) ambiguity(spec *cron.SpecSchedule) ambiguity {
@@ -102,7 +87,7 @@ func (f fields) ambiguity(spec *cron.SpecSchedule) ambiguity {
 		return ambiguity{cause: causeStep}
 	}
 	if f.day == "?" && spec.Dow&unrestricted == 0 && weekdayNumber.MatchString(f.weekday) {
-		if quartz, ok := f.withDayNames(quartzSunday); ok {
+		if quartz, ok := f.withDayNames(quartzSunday); ok && !quartz.hasWeekdaysOf(spec) {
 			same, named := f.withDayNames(cronSunday)
 			if !named {
 				same = f.withStars()
@@ -111,6 +96,27 @@ func (f fields) ambiguity(spec *cron.SpecSchedule) ambiguity {
 		}
 	}
 	return f.dayAmbiguity(spec)
+}
+
+// hasWeekdaysOf reports whether f is due on the same weekdays as spec. 1-7 is every day in each scheduler.
+func (f fields) hasWeekdaysOf(spec *cron.SpecSchedule) bool {
+	own, err := f.compile()
+	return err == nil && own.Dow&everyWeekday == spec.Dow&everyWeekday
+}
+
+// intervalAmbiguity covers @every. Its zone makes no difference if each of its offsets is a multiple of the interval.
+func intervalAmbiguity(duration string, interval time.Duration, zone *time.Location, zonePrefix string) ambiguity {
+	for month := range 12 {
+		if offsetAt(time.Now().AddDate(0, month, 0).In(zone))%interval == 0 {
+			continue
+		}
+		a := ambiguity{cause: causeZone, same: "@every " + duration}
+		if interval%time.Hour == 0 && 24*time.Hour%interval == 0 {
+			a.other = fmt.Sprintf("%s0 */%d * * *", zonePrefix, interval/time.Hour)
+		}
+		return a
+	}
+	return ambiguity{}
 }
 
 // hasOversizedStep reports whether a step exceeds the number of values in its field. An equal step, such as */60 for
@@ -155,6 +161,10 @@ func (f fields) dayAmbiguity(spec *cron.SpecSchedule) ambiguity {
 		a.same, a.other = suggest("*", "*"), suggest(f.day, "*")
 	case occurrences != "":
 		a.other = suggest("*", occurrences)
+	}
+	if a.same == "" && f.second == "0" { // five fields are read as in a crontab
+		f.second, f.year = "", ""
+		a.same = f.suggestion()
 	}
 	return a
 }

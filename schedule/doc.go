@@ -25,9 +25,7 @@
 // of 90 s since 1970; the interval is at least 1 s, and its largest unit is h.
 //
 // Write weekdays as names, because 6 is Saturday here and Friday in Quartz. If Spring, Quartz, AWS or cron would read
-// an expression differently, or it is a likely mistake, Run logs a warning with the next due times, or refuses it. The
-// warning suggests unambiguous expressions if there are any: its attribute same_times keeps the due times of Run, and
-// other_times has the due times of the other scheduler. Switch to either expression to stop the warning.
+// an expression differently, or it is a likely mistake, Run refuses it, and names the spellings to choose from.
 //
 // # Time zones
 //

@@ -61,7 +61,7 @@ func parseUpToComment(expression string) (timetable, error) {
 	case len(words) == 0:
 		return timetable{}, errEmpty
 	case strings.EqualFold(words[0], "@every"):
-		return parseInterval(strings.Join(words[1:], " "), zone)
+		return parseInterval(strings.Join(words[1:], " "), zone, zonePrefix)
 	case strings.HasPrefix(words[0], "cron("), strings.HasPrefix(words[0], "rate("):
 		return timetable{}, errWrapped
 	case len(words) > 5 && slices.ContainsFunc(words[5:], pathOrZone.MatchString):
@@ -100,18 +100,15 @@ func blameSpaces(words []string, err error) error {
 	return errSpaces
 }
 
-func parseInterval(duration string, zone *time.Location) (timetable, error) {
+func parseInterval(duration string, zone *time.Location, zonePrefix string) (timetable, error) {
 	interval, err := time.ParseDuration(duration)
 	if err != nil || interval < time.Second {
 		return timetable{}, errInterval
 	}
-	t := timetable{next: func(after time.Time) time.Time {
+	next := func(after time.Time) time.Time {
 		return after.Add(interval - time.Duration(after.UnixNano())%interval).Round(0).In(zone)
-	}}
-	if !slices.Contains([]string{"UTC", "Etc/UTC", "GMT"}, zone.String()) {
-		t.ambiguity = ambiguity{cause: causeZone}
 	}
-	return t, nil
+	return timetable{next: next, ambiguity: intervalAmbiguity(duration, interval, zone, zonePrefix)}, nil
 }
 
 func unquotedWords(s string) []string { return strings.Fields(unquote(strings.TrimSpace(s))) }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	cron "github.com/netresearch/go-cron"
-	robfig "github.com/robfig/cron/v3"
 )
 
 const (
@@ -19,11 +18,8 @@ const (
 	searchYears = 40
 )
 
-var (
-	parser = cron.MustNewParser(cron.Second | cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow |
-		cron.Descriptor | cron.Extended | cron.RobfigCompat).WithMaxSearchYears(searchYears)
-	robfigParser = robfig.NewParser(robfig.SecondOptional | robfig.Minute | robfig.Hour | robfig.Dom | robfig.Month | robfig.Dow)
-)
+var parser = cron.MustNewParser(cron.Second | cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow |
+	cron.Descriptor | cron.Extended | cron.RobfigCompat).WithMaxSearchYears(searchYears)
 
 var (
 	errNever      = errors.New("it is never due; check its days and months")
@@ -76,10 +72,7 @@ func (f fields) compile() (*cron.SpecSchedule, error) {
 	parsed, err := parser.Parse(f.String())
 	spec, ok := parsed.(*cron.SpecSchedule)
 	if !ok {
-		// Only robfig/cron accepts more than 1,024 bytes, or any text after "*-". Such expressions must stay valid.
-		if spec, ok = compileWithRobfig(f.String()); !ok {
-			return nil, f.explain(err)
-		}
+		return nil, f.explain(err)
 	}
 	if min(spec.Second, spec.Minute, spec.Hour) == 0 || spec.Next(time.Unix(0, 0)).IsZero() {
 		return nil, errNever
@@ -105,16 +98,4 @@ func compileDescriptor(descriptor string) (*cron.SpecSchedule, error) {
 		return nil, errDescriptor
 	}
 	return spec, nil
-}
-
-func compileWithRobfig(expression string) (*cron.SpecSchedule, bool) {
-	parsed, err := robfigParser.Parse(expression)
-	s, ok := parsed.(*robfig.SpecSchedule)
-	if err != nil || !ok {
-		return nil, false
-	}
-	return &cron.SpecSchedule{
-		Second: s.Second, Minute: s.Minute, Hour: s.Hour, Dom: s.Dom, Month: s.Month, Dow: s.Dow,
-		Location: time.UTC, MaxSearchYears: searchYears, DowOrDom: true,
-	}, true
 }

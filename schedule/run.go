@@ -24,8 +24,8 @@ import (
 // same reason, finish a rollout from Once to Run between two due times.
 //
 // [AtMost], [StartWithin] and [LogTo] apply. Run returns holdfast.ErrInvalid for any other option, an invalid
-// expression or zone, or an expression that is never due. It also logs that error and holdfast.ErrDenied, because a go
-// statement would discard them.
+// expression or zone, or an expression that is ambiguous or never due. It also logs that error and holdfast.ErrDenied,
+// because a go statement would discard them.
 func Run(ctx context.Context, client *holdfast.Client, name, expression string,
 	job func(ctx context.Context, due time.Time) error, opts ...Option,
 ) (err error) {
@@ -45,9 +45,8 @@ func Run(ctx context.Context, client *holdfast.Client, name, expression string,
 		return fmt.Errorf("%w: job %q: the client is nil", holdfast.ErrInvalid, name)
 	}
 	times, err := parse(strings.Clone(expression)) // due times keep the name of its time zone
-	if err != nil {
+	if err = cmp.Or(err, times.ambiguity.err()); err != nil {
 		return fmt.Errorf("%w: job %q: expression %q: %w", holdfast.ErrInvalid, name, expression, err)
 	}
-	times.warnIfAmbiguous(ctx, r.logger(), name, expression)
 	return client.RunJob(ctx, name, holdfast.Job{Next: times.next, Func: job, AtMost: r.atMost, StartWithin: r.startWithin, Logger: r.logger()})
 }

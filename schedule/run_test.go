@@ -37,9 +37,8 @@ func TestRunRejectsBadInputWithoutRedis(t *testing.T) {
 		"@every":                         "at least 1s",
 		"0 3 * * 6L":                     "day's name",
 		"0 3 * * 6#3":                    "day's name",
-		"0 0 3 ? * 7":                    "day's name",
-		"0 0 3 ? * 1-7":                  "day's name",
-		"0 0 3 ? * 6-2":                  "day's name",
+		"0 0 3 ? * 7":                    "Quartz",
+		"0 0 3 ? * 6-2":                  `write "0 0 3 ? * FRI-MON"`,
 		"0 0 3 * * 2 *":                  "day's name",
 		"0 0 3 ? * L":                    "day's name",
 		"0 0 3 * * ? 2030":               "the year",
@@ -83,20 +82,18 @@ func TestRunRejectsBadInputWithoutRedis(t *testing.T) {
 	requireInvalid(schedule.Once(client, "job", nil, schedule.StartWithin(time.Hour))(t.Context()), "StartWithin")
 }
 
-func TestRunWarnsOnceOfAnAmbiguousExpression(t *testing.T) {
+func TestRunRefusesAnAmbiguousExpression(t *testing.T) {
 	client := holdfasttest.NewServer(t).Client()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	logOf := func(expression string) string {
-		var log strings.Builder
-		err := schedule.Run(ctx, client, "report", expression, func(context.Context, time.Time) error { return nil },
-			schedule.LogTo(slog.New(slog.NewTextHandler(&log, nil))))
-		require.ErrorIs(t, err, context.Canceled)
-		return log.String()
+	run := func(expression string) error {
+		return schedule.Run(ctx, client, "report", expression, func(context.Context, time.Time) error { return nil },
+			schedule.LogTo(slog.New(slog.DiscardHandler)))
 	}
-	require.Empty(t, logOf("0 0 3 * * ?"))
-	require.Regexp(t, `^\S+ level=WARN .*=report .*cause=".*Quartz.*" next="(\w{3} \S+T09:00:00Z(, )?){3}" `+
-		`same_times="0 0 9 \? \* TUE-SAT" other_times="0 0 9 \? \* MON-FRI"\n$`, logOf("0 0 9 ? * 2-6"))
+	require.ErrorIs(t, run("0 0 3 * * ?"), context.Canceled)
+	err := run("0 12 * * ? *")
+	require.ErrorIs(t, err, holdfast.ErrInvalid)
+	require.Regexp(t, `AWS.*write "0 12 \* \* \* \*".*write "0 12 \* \* \*"$`, err.Error())
 }
 
 // A program that calls "go schedule.Run(…)" never sees the error.

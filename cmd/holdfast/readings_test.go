@@ -110,14 +110,19 @@ func TestSubcommandsUseTheReadingThatExists(t *testing.T) {
 func TestLeftoversOfAnEnvFileAreWarnedOf(t *testing.T) {
 	t.Parallel()
 	for want, args := range map[string][]string{
-		`the prefix "app:\r" has a carriage return`: {"--prefix", "app:\r", "run", "--quiet", "job", "--", "true"},
-		`the name "\"job\"" has quotes`:             {"run", "--quiet", `"job"`, "--", "true"},
-		`the name "\ufeffjob" has a byte order`:     {"run", "--quiet", "\uFEFFjob", "--", "true"},
-		`the name "job # nightly" has a comment`:    {"run", "--quiet", "job # nightly", "--", "true"},
-		`the prefix "$APP:" has a variable`:         {"--prefix", "$APP:", "run", "--quiet", "job", "--", "true"},
-		`the prefix "app: " has white space`:        {"--prefix", "app: ", "unlock", "--force", "job"},
+		`the name "\"job\"" has quotes`:          {"run", "--quiet", `"job"`, "--", "true"},
+		`the name "\ufeffjob" has a byte order`:  {"run", "--quiet", "\uFEFFjob", "--", "true"},
+		`the name "job # nightly" has a comment`: {"run", "--quiet", "job # nightly", "--", "true"},
+		`the prefix "app: " has white space`:     {"--prefix", "app: ", "unlock", "--force", "job"},
 	} {
 		_, _, stderr := holdfastRun(t, args...)
 		require.Contains(t, stderr, "holdfast: "+want)
 	}
+}
+
+func TestRunRefusesAPrefixWithLeftoversOfAnEnvFile(t *testing.T) {
+	t.Parallel()
+	code, _, stderr := holdfastRun(t, "--prefix", "app:\r", "run", "--quiet", "job", "--", "true")
+	require.Equal(t, exitUsage, code)
+	require.Regexp(t, `has a carriage return.*move it into NAME`, stderr)
 }

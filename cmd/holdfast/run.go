@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/slip"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
@@ -21,14 +22,17 @@ import (
 // stuck in the kernel or belongs to another user takes longer to exit.
 const killTime = 5 * time.Second
 
+// defaultLease lets a job outlast an outage of about 17 s, although it is stopped before its lease ends.
+const defaultLease = 45 * time.Second
+
 type runCmd struct {
 	Wait            waitFlag       `placeholder:"D" help:"Wait up to D for the lock (30s, 1h30m), or without a limit (--wait forever). Default: try once."`
 	AtLeast         time.Duration  `placeholder:"D" help:"Keep the lock reserved for at least D from the start of COMMAND, even if it exits sooner. Use this for a job in the crontab of several machines."`
 	AtMost          time.Duration  `placeholder:"D" help:"Terminate COMMAND if it is still running after D. The lock is released when its process group has exited, at the latest 5s after --grace. Unlike with --lease, the lock is free soon if this machine dies."`
 	Quiet           bool           `short:"q" help:"If the lock is held or reserved, print nothing and exit with 0. Errors are still reported."`
 	Lease           *time.Duration `placeholder:"D" xor:"lease" help:"Use a fixed lease of D, without renewal. COMMAND is terminated if it is still running when the lease expires."`
-	Watchdog        *time.Duration `placeholder:"D" xor:"lease" help:"Use a lease of D, renewed every D/3 while COMMAND runs. If this machine dies, the lock expires within D. Default: 30s."`
-	Grace           time.Duration  `default:"10s" placeholder:"D" help:"Time that the processes of COMMAND get to exit before SIGKILL. If the lock was lost, another process may hold it during this time. 0s kills immediately. Default: ${default}."`
+	Watchdog        *time.Duration `placeholder:"D" xor:"lease" help:"Use a lease of D, renewed every D/3 while COMMAND runs. If this machine dies, the lock expires within D. Default: 45s."`
+	Grace           time.Duration  `default:"10s" placeholder:"D" help:"Time that the processes of COMMAND get to exit before SIGKILL. If renewals fail, it begins before the lease ends, by at most a third of the lease. After any other loss, another process may hold the lock during this time. 0s kills immediately. Default: ${default}."`
 	WithoutReplicas bool           `help:"Wait for no replica. A failover can then give the lock to a second holder. Default: wait for every replica that keeps up."`
 	Name            string         `arg:"" type:"name" help:"Name of the lock."`
 	Command         []string       `arg:"" passthrough:"partial" help:"Command and its arguments, preferably after --."`
@@ -109,6 +113,9 @@ func (c *runCmd) prepare(p *program) (*exec.Cmd, error) {
 		return nil, usage("--at-most %v: must be at least 1ms (see holdfast run --help)", c.AtMost)
 	case c.Grace < 0:
 		return nil, usage("--grace %v: must not be negative (see holdfast run --help)", c.Grace)
+	case slip.PrefixCause(p.prefix) != "":
+		return nil, usage("the prefix %q has %s, so processes with the clean prefix would lock another key; correct it. "+
+			"If running processes have this prefix, stop them first, or move it into NAME", p.prefix, slip.PrefixCause(p.prefix))
 	case p.redisURL() == "":
 		return nil, errNoURL
 	}
@@ -121,10 +128,7 @@ func (c *runCmd) prepare(p *program) (*exec.Cmd, error) {
 }
 
 func (c *runCmd) open(p *program) (*holdfast.Client, error) {
-	opts := []holdfast.Option{p.allowForSlowRedis(context.Background(), asURLAllows)}
-	if c.Watchdog != nil {
-		opts = append(opts, holdfast.WithLease(*c.Watchdog))
-	}
+	opts := []holdfast.Option{p.allowForSlowRedis(context.Background(), asURLAllows), holdfast.WithLease(c.renewedLease())}
 	if c.WithoutReplicas {
 		opts = append(opts, holdfast.WithoutReplicas())
 	}
@@ -133,7 +137,14 @@ func (c *runCmd) open(p *program) (*holdfast.Client, error) {
 	}
 	// A client without a logger reports a slow wait only after 10 s, so a brief failover prints nothing.
 	slog.SetDefault(p.logger())
-	return holdfast.Open(p.redisURL(), append(opts, holdfast.WithPrefix(p.prefix))...)
+	return holdfast.Open(p.redisURL(), append(opts, p.withPrefix())...)
+}
+
+func (c *runCmd) renewedLease() time.Duration {
+	if c.Watchdog != nil {
+		return *c.Watchdog
+	}
+	return defaultLease
 }
 
 // acquire acquires the lock unless a signal arrives first. If both happen, it releases the lock again.
@@ -213,6 +224,11 @@ func (c *runCmd) supervise(p *program, cmd *exec.Cmd, hold *holdfast.Hold, owner
 		}
 	}
 	ctx := hold.Context() // only a loss cancels it
+	if c.Lease == nil {
+		var stop func()
+		ctx, stop = untilNearExpiry(hold, min(c.Grace, c.renewedLease()/3))
+		defer stop()
+	}
 	if c.AtMost > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, c.AtMost, fmt.Errorf("the command has reached the maximum hold time of %v", c.AtMost))

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/slip"
 )
 
 // session is the client of one command, and a context that a signal cancels.
@@ -17,7 +18,15 @@ var errNoURL = usage("no Redis URL: pass --redis URL or set $%s, such as redis:/
 
 // open returns a client for the configured Redis and prefix.
 func (p *program) open(opts ...holdfast.Option) (*holdfast.Client, error) {
-	return holdfast.Open(p.redisURL(), append(opts, holdfast.WithPrefix(p.prefix), holdfast.WithLogger(p.logger()))...)
+	if cause := slip.PrefixCause(p.prefix); cause != "" {
+		p.warnf("the prefix %q has %s", p.prefix, cause)
+	}
+	return holdfast.Open(p.redisURL(), append(opts, p.withPrefix(), holdfast.WithLogger(p.logger()))...)
+}
+
+// withPrefix is WithPrefix, but accepts stray text too. An operator must be able to look at a service that has such a prefix.
+func (p *program) withPrefix() holdfast.Option {
+	return holdfast.WithNameMapper(func(name string) string { return p.prefix + name })
 }
 
 // withClient opens a client for the configured Redis and calls f with it.

@@ -47,6 +47,9 @@ var refusals = []struct {
 // blame returns the failed check that the error of a probe belongs to.
 func blame(err error) Check {
 	fail := func(name Name, advice string) Check { return problem(name, Failed, err, advice) }
+	if transport.IsChangedKey(err) {
+		return fail(Connection, "give holdfast a go-redis client without that hook")
+	}
 	if errors.Is(err, errs.ErrNotReplicated) {
 		return fail(Replicas, "add or repair replicas (see INFO replication), or change WithReplicas")
 	}

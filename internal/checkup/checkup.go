@@ -11,12 +11,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/slip"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/transport"
 )
@@ -84,35 +82,10 @@ func (c *Checker) Diagnose(ctx context.Context) ([]Check, error) {
 		return nil, err
 	}
 	checks = merge(checks)
-	for _, warning := range slices.Concat(c.checkPrefix(), c.checkHooks(), c.warnings) {
+	for _, warning := range c.warnings {
 		checks[slices.Index(names, warning.Name)].addWarning(warning)
 	}
 	return checks, nil
-}
-
-// checkPrefix warns if the prefix, or what a name mapper adds to a name, has what a configuration file may have left in it.
-func (c *Checker) checkPrefix() []Check {
-	name := probeName()
-	key := c.svc.MapName(name)
-	what, text := "mapped name", key
-	if prefix, ok := strings.CutSuffix(key, name); ok {
-		what, text = "prefix", prefix
-	}
-	cause := slip.PrefixCause(text)
-	if cause == "" {
-		return nil
-	}
-	w := core.TextWarning(what, text, cause)
-	return []Check{advised(Connection, w.Detail, w.Advice)}
-}
-
-// checkHooks warns if a go-redis hook has changed a key, such as that of a probe.
-func (c *Checker) checkHooks() []Check {
-	change := c.transport.ChangedKey()
-	if change == "" {
-		return nil
-	}
-	return []Check{advised(Connection, transport.ChangedKeyProblem+": "+change, transport.ChangedKeyAdvice)}
 }
 
 // run returns the results of all primaries, unmerged.

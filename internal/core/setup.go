@@ -32,16 +32,6 @@ func UnitWarning(what string, d time.Duration) Warning {
 	}
 }
 
-// TextWarning returns the warning for a prefix or a name. cause comes from package slip.
-func TextWarning(what, text, cause string) Warning {
-	return Warning{
-		Level:   slog.LevelWarn,
-		Message: "a key may differ from that of other processes",
-		Detail:  fmt.Sprintf("the %s %s has %s", what, errs.Quote(text), cause),
-		Advice:  "give every process the same " + what + ": it is used as it is, so processes whose values differ don't exclude each other",
-	}
-}
-
 // Setup logs the warnings about a client's set-up, each once. The zero value logs nothing.
 type Setup struct {
 	log     *slog.Logger
@@ -83,19 +73,23 @@ func (s *Setup) CheckOptions(o *hold.Options) {
 	s.CheckUnit("AtMost", o.MaxHold)
 }
 
-// CheckPrefix warns if a prefix has what a configuration file may have left in it.
-func (s *Setup) CheckPrefix(prefix string) {
-	if cause := slip.PrefixCause(prefix); cause != "" {
-		s.Warn("prefix "+cause, TextWarning("prefix", prefix, cause))
-	}
-}
-
-// CheckName is CheckPrefix for a name, and for what a name mapper has added to it. There can be millions of names, so only
-// the first with each cause is logged.
+// CheckName warns if a name, or what a name mapper has added to it, has what a configuration file may have left in it. There
+// can be millions of names, so only the first with each cause is logged.
 func (s *Setup) CheckName(name, key string) {
-	if cause := slip.NameCause(name); cause != "" && strings.Contains(key, name) { // otherwise a name mapper has cleaned it
-		s.Warn("name "+cause, TextWarning("name", name, cause))
-	} else if prefix, ok := strings.CutSuffix(key, name); ok {
-		s.CheckPrefix(prefix)
+	what, text, cause := "name", name, slip.NameCause(name)
+	if cause == "" || !strings.Contains(key, name) { // a name mapper may have cleaned it
+		prefix, isPrefixed := strings.CutSuffix(key, name)
+		if !isPrefixed {
+			return
+		}
+		what, text, cause = "prefix", prefix, slip.PrefixCause(prefix)
+	}
+	if cause != "" {
+		s.Warn(what+" "+cause, Warning{
+			Level:   slog.LevelWarn,
+			Message: "a key may differ from that of other processes",
+			Detail:  fmt.Sprintf("the %s %s has %s", what, errs.Quote(text), cause),
+			Advice:  "give every process the same " + what + ": it is used as it is, so processes whose values differ don't exclude each other",
+		})
 	}
 }

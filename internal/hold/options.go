@@ -146,7 +146,7 @@ func ParseOptions(opts []Option) (Options, error) {
 		badLease = lease.Check(o.Lease, "lease")
 	}
 	if o.MinHold != 0 {
-		badMinHold = lease.Check(o.MinHold, "minimum hold time")
+		badMinHold = lease.CheckKept(o.MinHold, "minimum hold time")
 	}
 	if o.MaxHold != 0 {
 		badMaxHold = lease.Check(o.MaxHold, "maximum hold time")

@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/slip"
 )
 
 // Max is the longest lease or wait: a century. It is below 2^53 ms, so a Lua number represents it exactly.
@@ -28,6 +29,14 @@ func Check(d time.Duration, label string) error {
 		return errs.Invalid("%s %v is less than a millisecond: is a unit missing, as in 30*time.Second?", label, d)
 	}
 	return nil
+}
+
+// CheckKept is Check for a time for which something is kept. It also refuses what slip.MissingUnit reports.
+func CheckKept(d time.Duration, label string) error {
+	if problem := slip.MissingUnit(d); problem != "" && d >= time.Millisecond {
+		return errs.Invalid("%s %s", label, problem)
+	}
+	return Check(d, label)
 }
 
 // Margin returns how long before a lease of d expires the client stops trusting it. That is 1% of d, but at least

@@ -162,6 +162,9 @@ type Args struct {
 	// For a handoff, it is that of the acquire that began the claim.
 	FirstSeq uint64
 
+	// MaxLease is the longest lease that this client has asked for since it acquired the lock.
+	MaxLease time.Duration
+
 	// Holders are the holder IDs that ForceRelease removes.
 	Holders []string
 }

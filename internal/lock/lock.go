@@ -72,7 +72,7 @@ func (l *Lock) Resume(ctx context.Context, handle hold.Handle, opts ...hold.Opti
 
 // newRequest validates a call. blocking is whether it waits if opts don't say.
 func (l *Lock) newRequest(ctx context.Context, site hold.CallSite, opts []hold.Option, blocking bool) (request, error) {
-	if err := l.obj.Validate(ctx, "lock"); err != nil {
+	if err := cmp.Or(l.obj.Validate(ctx, "lock"), l.svc.Runner.ChangedKey()); err != nil {
 		return request{}, err
 	}
 	o, err := hold.ParseOptions(opts)

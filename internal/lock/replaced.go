@@ -6,6 +6,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
+// DataScript must precede a script that releases a lock. See lib_data.lua.
+var DataScript = script.Read(lua, "lib_data.lua")
+
 // LoadForHolder is script.Load for a script that checks whether ARGV[1] holds the plain lock KEYS[1]. It replies 0
 // instead of failing if a key of another type has replaced that lock.
 func LoadForHolder(files embed.FS, name string) *script.Script {

@@ -52,11 +52,11 @@ func (o *Object) Await(ctx context.Context, op string, caller Caller, spec wait.
 // After an error nothing is held: a possible grant goes to another caller, or is undone in the background.
 //
 // Errors:
-//   - Those of ValidateOpen, wait.Loop.Enqueue and the request's Acquirer.
+//   - Those of ValidateAcquire, wait.Loop.Enqueue and the request's Acquirer.
 //   - ErrInvalid if the key holds something else.
 //   - ErrUncertain if an attempt without IDs may have been granted.
 func (o *Object) Acquire(ctx context.Context, caller Caller, request wait.Request) (wait.Grant, error) {
-	if err := o.ValidateOpen(ctx, request.What); err != nil {
+	if err := o.ValidateAcquire(ctx, request.What); err != nil {
 		return wait.Grant{}, err
 	}
 	o.Svc.BeginRequest()

@@ -67,6 +67,11 @@ func (o *Object) ValidateOpen(ctx context.Context, op string) error {
 	return err
 }
 
+// ValidateAcquire is ValidateOpen for an acquisition, which also fails once a go-redis hook has changed a key.
+func (o *Object) ValidateAcquire(ctx context.Context, op string) error {
+	return cmp.Or(o.ValidateOpen(ctx, op), o.Svc.Runner.ChangedKey())
+}
+
 // Invalid returns the ErrInvalid of a call with a bad argument.
 func (o *Object) Invalid(op, format string, args ...any) error {
 	return errs.Invalid("%s %s: %s", op, errs.Quote(o.name), fmt.Sprintf(format, args...))

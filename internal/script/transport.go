@@ -43,6 +43,8 @@ type Transport interface {
 	CountsSubscribers() bool
 	// CheckClosed returns ErrClosed if the go-redis client for key was closed.
 	CheckClosed(key string) error
+	// ChangedKey returns ErrInvalid once a go-redis hook has changed the key of any command. Nothing may be acquired then.
+	ChangedKey() error
 }
 
 // Server is what a Transport knows about one Redis server or cluster node.

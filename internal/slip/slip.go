@@ -1,8 +1,10 @@
 // Package slip recognizes values that are valid, but were probably not meant: a duration without its unit, and a string
-// with what a configuration file has left in it. Such a value stays accepted, and causes a warning.
+// with what a configuration file has left in it. Such a value is refused where it would do harm and can't be meant, and
+// otherwise causes a warning.
 package slip
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 	"time"
@@ -30,6 +32,16 @@ func LacksUnit(d time.Duration) bool {
 		return true
 	}
 	return isMultiple(5*minute, day) && d%time.Millisecond != 0
+}
+
+// MissingUnit returns the cause and the remedy if d can't be meant, and otherwise "". That is so if LacksUnit reports d, and d
+// isn't whole milliseconds. It is for times to keep something, periods of limits and minimum hold times, whose work is repeated if
+// they are too short.
+func MissingUnit(d time.Duration) string {
+	if d%time.Millisecond == 0 || !LacksUnit(d) {
+		return ""
+	}
+	return fmt.Sprintf("%v lacks its unit: write %d*time.Millisecond or %[2]d*time.Second, because a number without a unit means nanoseconds", d, int64(d))
 }
 
 // NameCause returns what a configuration file has probably left in a name, or "" if there is nothing. Names are often

@@ -106,6 +106,9 @@ func (t *Transport) reply(ctx context.Context, c *script.Call, sentAt time.Time,
 		}
 		return reply
 	}
+	if IsChangedKey(got.err) {
+		return script.Reply{SentAt: sentAt, Err: got.err, IsRejected: true, MayBeKeySpecific: true, LeftAt: got.leftAt}
+	}
 	err := t.diagnose(ctx, got.err)
 	if t.isDemoted(err) || t.suggestsDeadConns(c, sentAt, got) {
 		t.discardIdleConns(c.Keys[0], sentAt)

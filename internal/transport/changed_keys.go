@@ -1,32 +1,40 @@
 package transport
 
 import (
-	"fmt"
+	"errors"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
 // A go-redis hook that prefixes keys is a common way to share a server. But it doesn't see the keys that scripts derive, the
-// channels, or the batches that go directly to a cluster's node. So one lock gets two keys, or two locks get one queue.
+// channels, or the batches that go directly to a cluster's node. So one lock would get two keys, or two locks one queue.
 
-// The problem with such a hook, and its remedy.
-const (
-	ChangedKeyProblem = "a go-redis hook changes keys, so two processes can hold the same lock"
-	ChangedKeyAdvice  = "give holdfast a client without the hook, and WithPrefix; that changes the helper keys, " +
-		"so stop the old processes first, and call RaiseToken for each name whose fencing tokens you use"
-)
+// errWriteAborted ends the write of a command whose key was changed. go-redis gives it to the other commands of the batch too,
+// for which it is a broken connection.
+var errWriteAborted = errors.New("a command of the same batch was refused, because a go-redis hook has changed its key")
 
-// ChangedKey describes the first key that a hook has changed. It returns "" if there is none.
-func (t *Transport) ChangedKey() string {
-	if change := t.changedKey.Load(); change != nil {
-		return *change
-	}
-	return ""
+// changedKeyError is the error of a command whose key was changed. It matches ErrInvalid.
+type changedKeyError struct{ error }
+
+func (e changedKeyError) Unwrap() error { return e.error }
+
+// IsChangedKey reports whether err is about a key that a hook has changed.
+func IsChangedKey(err error) bool {
+	_, ok := errors.AsType[changedKeyError](err)
+	return ok
 }
 
-// checkKeys compares the keys of a call with the arguments of its command. It is called while go-redis writes the command,
-// because a hook may restore or mask the arguments afterwards.
-func (t *Transport) checkKeys(keys []string, args []any) {
+// ChangedKey implements script.Transport.
+func (t *Transport) ChangedKey() error {
+	if err := t.changedKey.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// checkKeys compares the keys of a call with the arguments of its command, and returns nil if they are the same. It is called
+// while go-redis writes the command, because a hook may restore or mask the arguments afterwards.
+func (t *Transport) checkKeys(keys []string, args []any) error {
 	for i, key := range keys {
 		sent := key // a hook that uses another type goes undetected
 		switch arg := args[firstKeyArg+i].(type) {
@@ -39,15 +47,17 @@ func (t *Transport) checkKeys(keys []string, args []any) {
 				sent = *arg
 			}
 		}
-		if sent != key && t.changedKey.Load() == nil {
-			t.noteChangedKey(key, sent)
+		if sent != key {
+			return t.noteChangedKey(key, sent)
 		}
 	}
+	return nil
 }
 
-func (t *Transport) noteChangedKey(key, sent string) {
-	change := fmt.Sprintf("the key %s was sent as %s", errs.Quote(key), errs.Quote(sent))
-	if t.changedKey.CompareAndSwap(nil, &change) && t.cfg.OnChangedKey != nil {
-		t.cfg.OnChangedKey(change)
-	}
+func (t *Transport) noteChangedKey(key, sent string) error {
+	err := changedKeyError{errs.Invalid("a go-redis hook has changed the key %s to %s, so two processes could hold the same lock: "+
+		"give holdfast a client without the hook, and WithPrefix. That changes the auxiliary keys, so stop the old processes first",
+		errs.Quote(key), errs.Quote(sent))}
+	t.changedKey.CompareAndSwap(nil, &err)
+	return err
 }

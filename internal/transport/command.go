@@ -27,6 +27,7 @@ type command struct {
 	runs    int        // writes that have run, or may run
 	write   writeState
 	lastErr error
+	refusal error // of checkKeys
 }
 
 // writeState says whether the command's latest write to a connection still awaits its result.
@@ -88,6 +89,13 @@ func (c *command) possibleRuns() int {
 	return c.runs
 }
 
+// refused returns the error of checkKeys.
+func (c *command) refused() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.refusal
+}
+
 // NoRetry implements redis.Cmder. It also notes the end of an attempt: outside a pipeline, go-redis calls NoRetry once
 // after each failed attempt, but SetErr only when the hooks have returned. If two attempts have failed since the write,
 // the error belongs to the second, whose handshake Redis may have refused. TestRunsAreCounted checks this behavior of go-redis.
@@ -120,9 +128,13 @@ type writeCounter struct{ cmd *command }
 
 // MarshalBinary implements encoding.BinaryMarshaler.
 func (w writeCounter) MarshalBinary() ([]byte, error) {
-	w.cmd.transport.checkKeys(w.cmd.keys, w.cmd.Args())
+	refusal := w.cmd.transport.checkKeys(w.cmd.keys, w.cmd.Args())
 	w.cmd.mu.Lock()
 	defer w.cmd.mu.Unlock()
+	if refusal != nil { // Redis gets at most a part of the command, and go-redis closes the connection
+		w.cmd.refusal = refusal
+		return nil, errWriteAborted
+	}
 	w.cmd.runs++
 	w.cmd.write = writePending
 	return w.cmd.firstArg, nil

@@ -44,6 +44,8 @@ func result(cmd *command, err error) outcome {
 	switch {
 	case IsNil(err), err == nil && cmd.Val() == nil:
 		return outcome{err: errEmptyReply}
+	case err != nil && cmd.refused() != nil:
+		return outcome{err: cmd.refused()}
 	case errors.Is(err, redis.ErrClosed) && cmd.possibleRuns() > 0: // the error of another attempt; see closed.go
 		return outcome{err: io.ErrUnexpectedEOF, hasUnseenRun: true}
 	case err != nil:

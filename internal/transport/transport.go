@@ -40,8 +40,6 @@ type Config struct {
 	// Recovered is called at the first reply after a failure. disconnected reports that the failure may mean
 	// that commands now go to another server. It may be nil.
 	Recovered func(disconnected bool)
-	// OnChangedKey is called once, with the result of ChangedKey. It may be nil.
-	OnChangedKey func(change string)
 }
 
 // Transport sends the commands of one client.
@@ -58,7 +56,7 @@ type Transport struct {
 	importing     map[string]*redis.Client // see importingNode
 
 	inline     inlineState
-	changedKey atomic.Pointer[string] // see ChangedKey
+	changedKey atomic.Pointer[changedKeyError] // see ChangedKey
 	health
 	evidence
 	clusterState

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"testing"
 	"time"
 
@@ -188,7 +189,7 @@ func stringInputs() map[string]input[string] {
 	}
 	idle := func(ctx ctx, _ rgroup.Shard) error { <-ctx.Done(); return nil }
 	return map[string]input[string]{
-		"WithPrefix": option(warns, holdfast.WithPrefix),
+		"WithPrefix": option(refuses, holdfast.WithPrefix),
 		"WithNameMapper": option(warns, func(prefix string) holdfast.Option {
 			return holdfast.WithNameMapper(func(name string) string { return prefix + ":" + name })
 		}),
@@ -234,6 +235,18 @@ func checkInputs[T any](t *testing.T, inputs map[string]input[T], slip T, warnin
 		require.NotErrorIs(s, err, holdfast.ErrInvalid)
 		require.Len(s, s.logged(warning), map[slipOutcome]int{warns: 1}[in.outcome])
 	})
+}
+
+// A day in milliseconds is 86.4 ms, and 14 days are 1.2096 s. Nobody means those.
+func TestTimeToKeepOrPeriodWithoutItsUnitIsRefused(t *testing.T) {
+	inputs := durationInputs()
+	for name, in := range inputs {
+		if regexp.MustCompile(`(?i)keep|AtLeast|MayStay|Expire|PermitsFor|TokenTTL|interval|Default|rquota|Per$`).MatchString(name) {
+			in.outcome = refuses
+			inputs[name] = in
+		}
+	}
+	checkInputs(t, inputs, 14*86_400_000, "may lack its unit")
 }
 
 func TestEveryInputAnswersASlip(t *testing.T) {

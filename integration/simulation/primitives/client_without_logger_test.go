@@ -506,7 +506,7 @@ func TestClientWithoutLoggerIsQuietAboutCorrectCode(t *testing.T) {
 			require.ErrorIs(s, l.Unlock(ctx), holdfast.ErrNotHeld)
 		},
 		"a silenced client": func(s scene) {
-			c := s.Connect(holdfast.WithPrefix("app:\r"), holdfast.WithLogger(slog.New(slog.DiscardHandler)))
+			c := s.Connect(holdfast.WithNameMapper(func(name string) string { return "app:\r" + name }), holdfast.WithLogger(slog.New(slog.DiscardHandler)))
 			require.ErrorIs(s, c.Lock("a").Do(s.Ctx, outlast, holdfast.Lease(86_400_000)), holdfast.ErrLost)
 		},
 	} {
@@ -601,7 +601,7 @@ func TestWarningIsShownOnceAnHourForEachLine(t *testing.T) {
 
 func TestEachCauseInTheSetUpIsShownOnce(t *testing.T) {
 	playWithDefaultLog(t, "", 1, func(s scene) {
-		c := s.Connect(holdfast.WithPrefix("app:\r"))
+		c := s.Connect(holdfast.WithNameMapper(func(name string) string { return "app:\r" + name }))
 		for i := range 3 {
 			c.Lock(strconv.Itoa(i) + " ")
 		}
