@@ -96,11 +96,13 @@ func (x *exchange) serve(ctx context.Context) {
 	}
 	switch {
 	case errors.Is(err, result.ErrNoResult) && x.rec != nil:
+		if x.mayRepeat && !x.wasInterrupted { // otherwise the marker logs it, or the reply asks for the retry
+			x.logUnstored(name, err)
+		}
 		x.replyToSilence()
 	case x.rec != nil:
 		if err != nil && !errors.Is(err, errRetryable) {
-			x.failures.logger().Error("holdfast: storing an idempotent response failed; a retry may run the handler again",
-				"method", strings.Clone(x.r.Method), "path", strings.Clone(x.r.URL.EscapedPath()), "name", name, "cause", err)
+			x.logUnstored(name, err)
 		} else if err == nil {
 			x.warnOfStoredFailure()
 		}
@@ -250,6 +252,16 @@ func (x *exchange) replay(stored response) {
 		x.w.Header().Set("Idempotent-Replayed", "true")
 		stored.writeTo(x.w)
 	}
+}
+
+// logAttrs returns the attributes that describe the request in the log. They omit its query, which may have secrets.
+func (x *exchange) logAttrs() []any {
+	return []any{"method", strings.Clone(x.r.Method), "path", strings.Clone(x.r.URL.EscapedPath())}
+}
+
+func (x *exchange) logUnstored(name string, cause error) {
+	x.failures.logger().Error("holdfast: storing an idempotent response failed; a retry may run the handler again",
+		append(x.logAttrs(), "name", name, "cause", cause)...)
 }
 
 func (x *exchange) conflict() {

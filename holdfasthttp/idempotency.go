@@ -36,7 +36,8 @@ type IdempotencyConfig struct {
 	// sent after an effect, such as 423 for a lock that wasn't acquired. 503 is rarely safe: http.TimeoutHandler, the
 	// timeouts of frameworks and failed gRPC calls can cause it after a charge.
 	//
-	// If 500 is Retryable, a retry also runs the handler again after it has left no response.
+	// If 500 is Retryable, the handler may run twice, as with Client.Idempotent: after it has left no response, and if its
+	// response isn't stored before its lock is lost.
 	Retryable func(status int) bool
 	// Log receives the failures to check a key, at most one per second, and the requests whose outcome is unknown. The
 	// default is slog.Default.
@@ -54,11 +55,11 @@ const (
 // OPTIONS and TRACE are served as usual. The path is the one that the client sent. If you distinguish hosts other than by
 // the pattern of a [http.ServeMux], include the host in Caller.
 //
-// The handler runs again only after a Retryable status, after Keep has passed, or if Redis has lost its data. If it leaves
-// no response, as after a panic or a crash, the key answers "outcome unknown" until Keep has passed. So the handler must
-// call Write or WriteHeader before it returns, on the writer that it is given. The usual adapters of web frameworks
-// don't, so use those in the [guide to frameworks]. The response is buffered, so the handler can't flush, hijack or send a
-// 1xx status.
+// The handler runs again only after a Retryable status, after Keep has passed, or if Redis has lost its data. The refusal of
+// an inner [RateLimit] isn't stored either, so no effect may precede that. If the handler leaves no response, as after a panic
+// or a crash, the key answers "outcome unknown" until Keep has passed. So the handler must call Write or WriteHeader before
+// it returns, on the writer that it is given. The usual adapters of web frameworks don't, so use those in the
+// [guide to frameworks]. The response is buffered, so the handler can't flush, hijack or send a 1xx status.
 //
 // The handler's context keeps the request's deadline, but isn't canceled when the HTTP client disconnects. It is canceled
 // if the key's lock is lost, a lock or permit of outer middleware ends, or the holdfast client shuts down. So stop the

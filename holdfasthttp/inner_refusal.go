@@ -6,9 +6,14 @@ import (
 	"sync/atomic"
 )
 
-// innerRefusal is the status with which a RateLimit inside Idempotency has refused a request, or 0. The handler hasn't run
-// then, so that response isn't stored.
-type innerRefusal struct{ status atomic.Int64 }
+// innerRefusal records that a RateLimit inside Idempotency has refused a request. The handler hasn't run then, so that response
+// isn't stored.
+type innerRefusal struct {
+	status   atomic.Int64 // of the latest refusal
+	refusals atomic.Int64
+	// hasServed means that a copy of the request has passed every RateLimit, as the first item of a batch may.
+	hasServed atomic.Bool
+}
 
 // innerRefusalKey is the context key of an innerRefusal. It is the request's Idempotency-Key, so another request that the
 // handler serves with its own context doesn't count.
@@ -28,11 +33,26 @@ func withInnerRefusal(r *http.Request) (context.Context, *innerRefusal) {
 	return context.WithValue(ctx, key, own), own
 }
 
-// noteRefusal tells an Idempotency around r that r is refused with status.
-func noteRefusal(r *http.Request, status int) {
-	if refusal, ok := r.Context().Value(innerRefusalKeyOf(r)).(*innerRefusal); ok {
-		refusal.status.Store(int64(status))
+// serveUnlessRefused calls next unless status is that of a refusal, and tells an Idempotency around r.
+func serveUnlessRefused(status int, next http.Handler, w http.ResponseWriter, r *http.Request) {
+	f, isInside := r.Context().Value(innerRefusalKeyOf(r)).(*innerRefusal)
+	switch {
+	case !isInside && status == 0:
+		next.ServeHTTP(w, r)
+	case !isInside:
+	case status != 0:
+		f.status.Store(int64(status))
+		f.refusals.Add(1)
+	default:
+		before := f.refusals.Load()
+		next.ServeHTTP(w, r)
+		if f.refusals.Load() == before {
+			f.hasServed.Store(true)
+		}
 	}
 }
 
-func (f *innerRefusal) is(status int) bool { return f.status.Load() == int64(status) }
+// is reports whether a response is only the refusal.
+func (f *innerRefusal) is(status int) bool {
+	return f.status.Load() == int64(status) && !f.hasServed.Load()
+}

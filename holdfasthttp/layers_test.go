@@ -71,6 +71,18 @@ func TestRefusalOfAnInnerRateLimitIsNotStored(t *testing.T) {
 	}
 	require.Equal(t, 1, calls)
 
+	// The first item of this batch has had its effect.
+	plan = []rquota.Limit{rquota.Rate("items", 1, time.Hour)}
+	batch := serve(t, once(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		calls++
+		limit(counting()).ServeHTTP(httptest.NewRecorder(), r)
+		limit(counting()).ServeHTTP(w, r)
+	})))
+	for range 2 {
+		require.Equal(t, http.StatusTooManyRequests, batch("POST /batch", "", key).status)
+	}
+	require.Equal(t, 2, calls)
+
 	plan = []rquota.Limit{rquota.Rate("calls", 10, time.Hour)}
 	for range 2 {
 		require.Equal(t, "2  <nil>", send("POST /v1/", "", key).body)

@@ -21,7 +21,7 @@ var errLeftMarker = errors.New("an earlier request left no response: it crashed,
 // know markers replays it.
 func (x *exchange) markerFor(name string) *result.Marker {
 	// OnLeft can run after the request has ended, when a framework may have reused its memory.
-	log, svc := x.failures, result.ServicesOf(x.client)
+	log, svc, request := x.failures, result.ServicesOf(x.client), x.logAttrs()
 	return &result.Marker{
 		New: func() ([]byte, error) {
 			body, err := json.Marshal(problem{http.StatusText(http.StatusConflict), http.StatusConflict, stillRunning})
@@ -35,7 +35,9 @@ func (x *exchange) markerFor(name string) *result.Marker {
 				Run:    rand.Text(),
 			})
 		},
-		OnLeft: func(cause error) { log.logger().Error(unknownOutcome, "key", result.Key(svc, name), "cause", cause) },
+		OnLeft: func(cause error) {
+			log.logger().Error(unknownOutcome, append(request, "key", result.Key(svc, name), "cause", cause)...)
+		},
 	}
 }
 
@@ -45,7 +47,7 @@ func (x *exchange) replyToMarker(name string, status result.Status) {
 		x.conflict()
 		return
 	}
-	x.unknowns.add(unknownOutcome, errLeftMarker, "key", result.Key(result.ServicesOf(x.client), name))
+	x.unknowns.add(unknownOutcome, errLeftMarker, append(x.logAttrs(), "key", result.Key(result.ServicesOf(x.client), name))...)
 	x.outcomeUnknown()
 }
 

@@ -194,3 +194,11 @@ func TestRetryableStatusRemovesTheMarker(t *testing.T) {
 		require.Equal(t, want, post(t.Context(), h).Code)
 	}
 }
+
+func TestSilentHandlerThatMayRepeatIsLogged(t *testing.T) {
+	t.Parallel()
+	var log redistest.Diary
+	cfg := holdfasthttp.IdempotencyConfig{Retryable: func(status int) bool { return status >= 500 }, Log: slog.New(slog.NewTextHandler(&log, nil))}
+	post(t.Context(), idempotent(t, cfg, func(http.ResponseWriter, *http.Request) {}))
+	require.Regexp(t, `may run the handler again.* path=/ .*without a response`, log.String())
+}

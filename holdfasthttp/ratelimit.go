@@ -137,11 +137,7 @@ func RateLimit(client *holdfast.Client, cfg RateLimitConfig) (Middleware, error)
 	}
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if status := l.refuse(w, r); status != 0 {
-				noteRefusal(r, status)
-			} else {
-				next.ServeHTTP(w, r)
-			}
+			serveUnlessRefused(l.refuse(w, r), next, w, r)
 		})
 	}, nil
 }

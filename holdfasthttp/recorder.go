@@ -27,7 +27,12 @@ func newRecorder(client http.ResponseWriter, maxBytes int64) *recorder {
 	return &recorder{client: client, before: client.Header().Clone(), header: client.Header().Clone(), room: maxBytes}
 }
 
-func (r *recorder) Header() http.Header { return r.header }
+func (r *recorder) Header() http.Header {
+	if r.isBypassed {
+		return r.client.Header()
+	}
+	return r.header
+}
 
 // SetReadDeadline, SetWriteDeadline and EnableFullDuplex serve http.ResponseController.
 
@@ -111,7 +116,7 @@ func (r *recorder) hasWritten() bool { return r.resp.Status != 0 }
 func (r *recorder) bypass() {
 	r.WriteHeader(http.StatusOK)
 	r.resp.addFieldsTo(r.client.Header())
-	r.header, r.isBypassed = r.client.Header(), true
+	r.isBypassed = true
 }
 
 // finish returns what to store after the handler has written its response and returned.

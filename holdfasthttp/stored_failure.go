@@ -2,7 +2,6 @@ package holdfasthttp
 
 import (
 	"net/http"
-	"strings"
 )
 
 // warnOfStoredFailure logs the first stored response that invites a retry. A correct program can look the same, so it is no error.
@@ -11,12 +10,11 @@ func (x *exchange) warnOfStoredFailure() {
 		return
 	}
 	x.storedFailure.Do(func() {
-		x.failures.logger().Warn("holdfast: a temporary failure was stored, so every retry gets it",
+		x.failures.logger().Warn("holdfast: a temporary failure was stored, so every retry gets it", append(x.logAttrs(),
 			"status", x.storedStatus, "keep", x.cfg.Keep,
-			"method", strings.Clone(x.r.Method), "path", strings.Clone(x.r.URL.EscapedPath()),
 			"detail", "IdempotencyConfig.Retryable isn't set, so every response is stored",
 			"advice", "reply with 423 if a lock wasn't acquired and nothing has changed, and make only 423 Retryable; "+
-				"a timeout or a failed call can cause a 503 or 504 after the request has taken effect")
+				"a timeout or a failed call can cause a 503 or 504 after the request has taken effect")...)
 	})
 }
 

@@ -23,6 +23,9 @@ type Marker struct {
 // ErrNoResult is the error of a function that has no result, but may have had an effect.
 var ErrNoResult = errors.New("the handler returned without a response")
 
+// errSuperseded means that a marker was lost, and another call has stored something in its place.
+var errSuperseded = errors.New("the marker is gone, and another call has run")
+
 // markerKey is the context key of the Marker for a name.
 type markerKey string
 
@@ -36,7 +39,7 @@ type markedCall struct {
 	call
 	onLeft func(error)
 	marker string
-	// isMarkUncertain means that a copy of the marker's write may still be on its way.
+	// isMarkUncertain means that a copy of the marker's write may still be on its way, or that it has run despite an error.
 	isMarkUncertain bool
 }
 
@@ -62,7 +65,7 @@ func (c call) runMarked(ctx context.Context, m *Marker) (Outcome, error) {
 	mark := script.NewCall(markScript, scriptKeys(obj), c.hold.Owner(), mc.marker, c.keep.Milliseconds())
 	reply, err := obj.ReadScript(c.hold.Context(), "mark", time.Now().Add(obj.Svc.CommandTimeout),
 		mark.Replicated(func(val any) bool { return val != int64(0) }))
-	mc.isMarkUncertain = reply.MaybeRan || reply.Resent
+	mc.isMarkUncertain = reply.MaybeRan || reply.PartiallyRan || reply.Resent
 	stored, isStored := reply.Val.(string)
 	switch {
 	case err != nil:
@@ -84,15 +87,18 @@ func (c call) runMarked(ctx context.Context, m *Marker) (Outcome, error) {
 		next = replacement{string(value), c.keep}
 	}
 	switch failure := mc.replace(ctx, next); {
-	case errors.Is(failure, errs.ErrLost):
+	case errors.Is(failure, errSuperseded):
 		return Outcome{Value: value}, failure
 	case failure != nil || mc.needsSecondRemoval(next):
 		isRetrying = mc.retryInBackground(ctx, next, failure)
+		if isRetrying && isRefusal(failure) { // the retries may take all of keep
+			m.OnLeft(failure)
+		}
 	}
 	return Outcome{Value: value}, err
 }
 
-// replace replaces the marker. It returns ErrLost if another call has stored something.
+// replace replaces the marker. It returns errSuperseded if another call has stored something.
 func (c *markedCall) replace(ctx context.Context, next replacement) error {
 	obj := c.lock.Object()
 	call := script.NewCall(replaceScript, scriptKeys(obj), c.marker, next.value, next.keep.Milliseconds())
@@ -100,8 +106,8 @@ func (c *markedCall) replace(ctx context.Context, next replacement) error {
 	switch {
 	case reply.Err != nil:
 		return errs.Failed("replace the marker of", obj.Name(), reply.Err, reply.MaybeRan)
-	case reply.Int() != 1:
-		return &errs.NotHeldError{Name: obj.Name(), Reason: errs.Lost}
+	case reply.Int() == 0:
+		return errSuperseded
 	}
 	return nil
 }
@@ -135,7 +141,7 @@ func (c *markedCall) retryInBackground(ctx context.Context, next replacement, fa
 // time so far, so a write that can never succeed is sent about 500 times in a day.
 func (c *markedCall) retry(ctx context.Context, next replacement, err error) error {
 	start, closed := time.Now(), c.lock.Object().Svc.Tasks.Done()
-	for err != nil && !errors.Is(err, errs.ErrLost) && time.Since(start) < c.keep &&
+	for err != nil && !errors.Is(err, errSuperseded) && time.Since(start) < c.keep &&
 		task.Sleep(max(storeBackoff, time.Since(start)/50), closed) {
 		err = c.replace(ctx, next)
 	}

@@ -6,15 +6,18 @@
 -- ARGV[2]  value    the result
 -- ARGV[3]  keep     integer: the result's time to live in ms, or 0 to remove the marker
 --
--- Returns  1  the result is stored, or the marker is gone
+-- Returns  1  the result is stored, or the marker is removed
+--          2  there is no marker to remove; nothing was written, so WAIT would show nothing
 --          0  the marker was lost, and another call has stored something; that stays
 -- Writes   KEYS[2]      Publishes  nothing
 -- Repeat   safe: only the caller's own marker is replaced or removed
 local result, marker, value, keep = KEYS[2], ARGV[1], ARGV[2], ARGV[3]
 
 local stored = redis.call('GET', result)
-if stored and stored ~= marker and stored ~= value then
-  return keep == '0' and 1 or 0
+if keep == '0' and stored ~= marker then
+  return 2
+elseif stored and stored ~= marker and stored ~= value then
+  return 0
 end
 -- With 0, PEXPIRE deletes, and needs no further permission. It needs no memory either, and after one write Redis lets a
 -- script run SET even at maxmemory.

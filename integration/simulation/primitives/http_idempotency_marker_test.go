@@ -97,6 +97,18 @@ func TestHandlerDoesNotRunIfItsMarkerIsUnconfirmed(t *testing.T) {
 	})
 }
 
+func TestMarkerIsRemovedIfAnOuterLockEndsDuringItsWrite(t *testing.T) {
+	play(t, func(s scene) {
+		proxy, c := s.via()
+		s.pay(s.Ctx, c, replyWith(http.StatusLocked))
+		proxy.Add(faultproxy.Rule{Match: s.sending("mark.lua"), Do: faultproxy.DropReply})
+		outer := s.lock(c.Lock("outer"), holdfast.AtMost(time.Second))
+		require.Equal(s, http.StatusServiceUnavailable, s.pay(outer.Context(), c, replyWith(http.StatusCreated)))
+		time.Sleep(time.Second)
+		require.Equal(s, http.StatusAccepted, s.retry())
+	})
+}
+
 func TestLateCopyOfAMarkerDoesNotBlockItsKey(t *testing.T) {
 	play(t, func(s scene) {
 		proxy, c := s.via()
