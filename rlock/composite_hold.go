@@ -206,10 +206,20 @@ func (g *compositeHold) finish(err error) {
 // Unlock implements hold.Impl.
 func (g *compositeHold) Unlock(ctx context.Context) error {
 	if err := g.claimEnd(); err != nil {
+		g.unlockLostMembers(ctx)
 		return err
 	}
 	g.composite.releaseExpired(ctx)
 	return g.release(ctx)
+}
+
+// unlockLostMembers unlocks the members that discard has left to the holder. Otherwise a later Unlock(ctx) would report their loss.
+func (g *compositeHold) unlockLostMembers(ctx context.Context) {
+	for _, h := range g.snapshot() {
+		if errors.Is(h.state().EndedError(), errs.ErrLost) {
+			_ = h.Unlock(ctx) // it returns that loss, which the caller reports
+		}
+	}
 }
 
 // release releases all members. The caller must have won claimEnd.

@@ -202,6 +202,10 @@ func (s *holdSet) nestedInLocked(scope *owner.Scope, before uint64) (found *comp
 
 // enclosingLocked is the finder of the holds from whose context scope derives.
 func (s *holdSet) enclosingLocked(scope *owner.Scope, before uint64) (found *compositeHold) {
+	if scope.Owner != nil { // it would hide the innermost hold
+		scope = new(*scope)
+		scope.Owner = nil
+	}
 	lineage, indexed := scope.Lineage(maxIndexedDepth)
 	if !indexed {
 		return newest(&s.all, 0, before, func(g *compositeHold) bool { return g.place.inner != nil && scope.Within(g.place.inner) })

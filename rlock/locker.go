@@ -56,7 +56,8 @@ type Locker interface {
 	// Errors:
 	//   - ErrNoOwner if ctx derives from no hold and has no explicit owner.
 	//   - ErrNotHeld if there is no hold to release. The error is a *NotHeldError, which has the
-	//     reason. If the hold was lost, the error also matches ErrLost.
+	//     reason. If the hold was lost, the error also matches ErrLost. A client remembers at least its
+	//     latest 16,384 lost holds that haven't been unlocked.
 	//   - ErrUncertain if Redis doesn't reply within the command timeout, or if ctx is done first.
 	//     The release continues in the background.
 	//   - ErrDenied, ErrClosed.

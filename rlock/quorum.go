@@ -211,7 +211,7 @@ func (l *QuorumLock) acquire(call compositeCall) (_ *Hold, err error) {
 	c := &quorumCall{compositeCall: call, lock: l, parentCtx: ctx, majority: majority, lease: cmp.Or(call.opts.Lease, l.lease)}
 	c.memberTimeout = memberTimeoutFor(c.lease)
 	if owner.From(ctx) == nil { // one owner for all members
-		c.ctx = owner.WithInner(ctx, owner.NewInternal())
+		c.ctx = owner.WithInner(ctx, owner.NewForMembers())
 	}
 	c.caller = l.enqueue(ctx, &c.compositeCall)
 	if c.caller != nil {

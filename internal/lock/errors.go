@@ -128,17 +128,28 @@ func (e *entry) errUnconfirmedLocked(op string, cancelErr error) error {
 	return fmt.Errorf("%w: %s %s: %w", errs.ErrUncertain, op, errs.Quote(e.name), cause)
 }
 
-// errNoHoldLocked returns the error of an Unlock(ctx) that finds no hold to release.
-func (e *entry) errNoHoldLocked(scope *owner.Scope) error {
+// errNoHoldLocked returns the error of an Unlock(ctx) that finds no hold to release. If that is a loss, the call has unlocked it.
+func (e *entry) errNoHoldLocked(scope *owner.Scope, mode Mode) error {
+	if l := e.table.losses.take(e.id, mode, scope); l != nil {
+		e.recordUnlockLocked(&l.scope)
+		return e.errLost(l.cause)
+	}
 	switch g := e.enclosing(scope); {
-	case scope.Owner != nil:
-		return e.errNotHeld(e.table.lastEnd.get(ownerKey{e.id, scope.Owner.ID()}))
-	case g == nil || g.isLive():
-		return e.errNotHeld(errs.NeverHeld)
-	case errors.Is(g.cause, errs.ErrReleased):
+	case g != nil && !g.isLive() && !errors.Is(g.cause, errs.ErrReleased):
+		e.unlockEndedLocked(g)
+		return e.errLost(g.cause)
+	case scope.Owner != nil && e.table.unlocked.get(ownerKey{e.id, scope.Owner.ID()}):
+		return e.errNotHeld(errs.GivenBack)
+	case g != nil && !g.isLive():
 		return g.releasedError()
-	case errors.Is(g.cause, errs.ErrHeldTooLong):
-		return errs.HoldEnded(e.name, g.cause)
+	}
+	return e.errNotHeld(errs.NeverHeld)
+}
+
+// errLost returns the error of Unlock(ctx) for a hold that was lost with cause.
+func (e *entry) errLost(cause error) error {
+	if errors.Is(cause, errs.ErrHeldTooLong) {
+		return errs.HoldEnded(e.name, cause)
 	}
 	return e.errNotHeld(errs.Lost)
 }

@@ -57,6 +57,7 @@ type grant struct {
 	chain         counts       // live grants among it and its ancestors, as of chainEpoch
 	chainEpoch    uint64       // see grantSet.epoch
 	cause         error        // why it ended
+	loss          *loss        // its record in the table, if it was lost
 	lease         *heldLease   // fixed once a caller has the grant; may be claim.renewedLease
 	margin        *heldLease   // whose safety margin it is in; nil unless it is lapsed
 	reservedUntil serverMillis // end of its minimum hold time
@@ -195,7 +196,7 @@ func (e *entry) releaseGrantLocked(now time.Time, g *grant) {
 	e.observeHoldLocked(now, g)
 	e.handOffInMemoryLocked(now, g)
 	e.stopLeaseIfUnusedLocked(g.lease)
-	e.recordEndLocked(g, errs.GivenBack)
+	e.recordUnlockLocked(&g.scope)
 	e.cancelContextLocked(g, errs.ErrReleased)
 }
 
@@ -206,11 +207,18 @@ func (e *entry) cancelContextLocked(g *grant, cause error) {
 	}
 }
 
-// recordEndLocked remembers how the hold of an explicit owner ended, for the error of a later Unlock(ctx).
-func (e *entry) recordEndLocked(g *grant, reason errs.Reason) {
-	if o := g.scope.Owner; o != nil {
-		e.table.lastEnd.set(ownerKey{e.id, o.ID()}, reason)
+// recordUnlockLocked remembers that a hold of scope was unlocked, so that a second Unlock(ctx) of its explicit owner can say so.
+func (e *entry) recordUnlockLocked(scope *owner.Scope) {
+	if o := scope.Owner; o != nil {
+		e.table.unlocked.set(ownerKey{e.id, o.ID()}, true)
 	}
+}
+
+// unlockEndedLocked records that the caller of an ended grant has unlocked it, and so knows of any loss.
+func (e *entry) unlockEndedLocked(g *grant) {
+	g.forgetLostReentry()
+	e.table.losses.remove(g.loss)
+	e.recordUnlockLocked(&g.scope)
 }
 
 // reserveLocked gives g a minimum hold time of at least d from now.

@@ -204,7 +204,7 @@ func (e *entry) releaseAndUnlock(ctx context.Context, now time.Time, g *grant, c
 		now = time.Now()
 	}
 	if !g.isLive() {
-		g.forgetLostReentry()
+		e.unlockEndedLocked(g)
 	}
 	if g.isOverdue() {
 		return e.releaseOverdueAndUnlock(ctx, now, g, canceled)

@@ -230,7 +230,7 @@ func (l *Lock) Unlock(ctx context.Context) error {
 	g := e.unlockTargetLocked(scope, l.kind.Mode)
 	if g == nil {
 		defer e.unlock()
-		return e.errNoHoldLocked(scope)
+		return e.errNoHoldLocked(scope, l.kind.Mode)
 	}
 	return e.releaseAndUnlock(ctx, now, g.orLostReentry(scope), canceled)
 }

@@ -95,7 +95,6 @@ func (e *entry) completeOpLocked(op *pendingOp, err error) {
 	}
 	if g := op.grant; errors.Is(err, errs.ErrLost) && g != nil && errors.Is(g.cause, errs.ErrReleased) {
 		g.cause = errs.ErrLost // it was lost before its release
-		e.recordEndLocked(g, errs.Lost)
 		// Unlock doesn't log this itself, because its caller may have left.
 		isUnlock := func(op *pendingOp) bool { return op.kind == opRelease && op.grant == g }
 		if isUnlock(op) || slices.ContainsFunc(e.pending, isUnlock) {

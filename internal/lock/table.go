@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/core"
-	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/owner"
 )
 
@@ -22,8 +21,9 @@ type table struct {
 	mu      sync.Mutex // taken before entry.mu
 	entries map[entryKey]*entry
 
-	lastEnd   boundedMap[ownerKey, errs.Reason] // how an explicit owner's last hold ended
-	impatient boundedMap[entryKey, time.Time]   // see Lock.PausePatience
+	losses    losses
+	unlocked  boundedMap[ownerKey, bool]      // the explicit owners that have recently unlocked a hold; only for the text of an error
+	impatient boundedMap[entryKey, time.Time] // see Lock.PausePatience
 }
 
 // entryKey identifies a lock: its key in Redis and its Kind.Layout.

@@ -76,6 +76,9 @@ func newIndex(holds []Hold) *index {
 		x.depth = max(x.depth, outer.depth+1)
 		if id := scope.ID(); id != (ID{}) {
 			x.entries = x.entries.with(indexEntry{key: indexKey{scope: id}})
+			if caller := scope.callerID(); caller != id && caller != (ID{}) {
+				x.entries = x.entries.with(indexEntry{key: indexKey{scope: caller}})
+			}
 		}
 		if held, ok := h.(LockHold); ok {
 			x.entries = x.entries.with(indexEntry{key: indexKey{lock: held.LockKey()}, hold: h, depth: outer.depth + 1})

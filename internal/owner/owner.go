@@ -19,9 +19,10 @@ const maxID = 1024
 
 // Owner is an explicit owner. All calls whose contexts carry it share its holds, as calls on one Java thread do.
 type Owner struct {
-	id       string
-	internal bool // see NewInternal
-	detached bool // see NewDetached
+	id        string
+	internal  bool // see NewInternal
+	detached  bool // see NewDetached
+	ofMembers bool // see NewForMembers
 }
 
 // process is random, so that the owner IDs of two processes differ even if they use the same client ID.
@@ -39,6 +40,10 @@ func NewInternal() *Owner { return &Owner{id: New().id, internal: true} }
 // NewDetached is like NewInternal, for a goroutine that may outlive the call that started it. It can re-enter the holds
 // around that call, but they don't wait for it.
 func NewDetached() *Owner { return &Owner{id: New().id, internal: true, detached: true} }
+
+// NewForMembers is like NewInternal, for the members of a quorum whose caller has no owner. Their scope stays within that of the
+// caller, so that its Unlock finds them.
+func NewForMembers() *Owner { return &Owner{id: New().id, internal: true, ofMembers: true} }
 
 // IsDetached reports whether NewDetached created the owner. o may be nil.
 func (o *Owner) IsDetached() bool { return o != nil && o.detached }

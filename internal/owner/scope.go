@@ -137,12 +137,20 @@ func (s *Scope) ID() ID {
 	return ID{}
 }
 
+// callerID returns the ID that s would have without an owner of NewForMembers.
+func (s *Scope) callerID() ID {
+	if s.Owner != nil && s.Owner.ofMembers {
+		return (&Scope{Holds: s.Holds}).ID()
+	}
+	return s.ID()
+}
+
 // Within reports whether s has the same explicit owner or innermost hold as outer, or is nested in such a scope.
 func (s *Scope) Within(outer *Scope) bool {
 	switch id := outer.ID(); id {
 	case ID{}:
 		return false
-	case s.ID():
+	case s.ID(), s.callerID():
 		return true
 	default:
 		return s.index().entries.get(indexKey{scope: id}) != nil
@@ -157,12 +165,15 @@ func (s *Scope) Lineage(maxDepth int) ([]ID, bool) {
 		return nil, false
 	}
 	var ids []ID
-	own := s.ID()
+	own, caller := s.ID(), s.callerID()
 	if own != (ID{}) {
 		ids = append(ids, own)
 	}
+	if caller != (ID{}) && caller != own {
+		ids = append(ids, caller)
+	}
 	x.entries.each(func(e *indexEntry) {
-		if id := e.key.scope; id != (ID{}) && id != own {
+		if id := e.key.scope; id != (ID{}) && id != own && id != caller {
 			ids = append(ids, id)
 		}
 	})
