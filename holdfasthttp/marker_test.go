@@ -82,7 +82,7 @@ func TestHandlerOfAKilledProcessDoesNotRunAgain(t *testing.T) {
 	requireUnknown(t, h)
 
 	// As the runbook says.
-	key := regexp.MustCompile(`is unknown" key=(\S+)`).FindStringSubmatch(log.String())
+	key := regexp.MustCompile(`is unknown".* key=(\S+)`).FindStringSubmatch(log.String())
 	require.NotNil(t, key, log.String())
 	require.EqualValues(t, 1, rdb.Del(t.Context(), key[1]).Val())
 	require.Equal(t, "1  <nil>", post(t.Context(), h).Body.String())

@@ -340,7 +340,7 @@ var mistakes = map[string]mistake{
 		require.NoError(s, c.Latch(`"a"`).Await(s.Ctx))
 	}},
 	"a quota's period without its unit": {"may lack its unit", func(s scene, c *holdfast.Client) {
-		require.NoError(s, c.Quota("a", rquota.Rate("r", 1, 86_400_000)).Reset(s.Ctx))
+		require.NoError(s, c.Quota("a", rquota.Rate("r", 1, 30*86_400_000)).Reset(s.Ctx))
 	}},
 	"a lease without its unit": {"Lease is 86.4ms", func(s scene, c *holdfast.Client) {
 		require.NoError(s, c.Lock("a").Do(s.Ctx, nothing, holdfast.Lease(86_400_000)))
@@ -603,6 +603,7 @@ func TestEachCauseInTheSetUpIsShownOnce(t *testing.T) {
 	playWithDefaultLog(t, "", 1, func(s scene) {
 		c := s.Connect(holdfast.WithNameMapper(func(name string) string { return "app:\r" + name }))
 		for i := range 3 {
+			c.Lock(strconv.Itoa(i))
 			c.Lock(strconv.Itoa(i) + " ")
 		}
 		require.Len(s, s.logged(""), 2)

@@ -39,7 +39,7 @@ func TestRoundTripsOfLayeredCode(t *testing.T) {
 	twice := func(l holdfast.Locker, work layer) layer { return inside(work, l, l) }
 	rows := map[string]row{
 		"a lock, and a re-entry":       {2, false, func(c *holdfast.Client, work layer) layer { return twice(c.Lock("n"), work) }},
-		"the same with `WithReplicas`": {3, true, func(c *holdfast.Client, work layer) layer { return twice(c.Lock("n"), work) }},
+		"the same with a replica":      {3, true, func(c *holdfast.Client, work layer) layer { return twice(c.Lock("n"), work) }},
 		"a read lock, and a re-entry":  {2, false, func(c *holdfast.Client, work layer) layer { return twice(c.RWLock("n").Read(), work) }},
 		"a write lock, and a re-entry": {2, false, func(c *holdfast.Client, work layer) layer { return twice(c.RWLock("n").Write(), work) }},
 		"a write lock, and a read in it": {2, false, func(c *holdfast.Client, work layer) layer {

@@ -140,7 +140,7 @@ func TestFixedLeaseExpires(t *testing.T) {
 			k.requireAfter(began, short-shortMargin, 0, "the hold ended")
 			next := w.granted()
 			k.requireWoken(began, short, 4, "the waiter acquired")
-			for _, err := range []error{h.Unlock(owner), k.ours.Unlock(owner)} {
+			for _, err := range []error{k.ours.Unlock(owner), h.Unlock(owner)} {
 				require.ErrorIs(s, err, holdfast.ErrNotHeld)
 				require.ErrorIs(s, err, holdfast.ErrLost)
 			}

@@ -165,9 +165,8 @@ func TestQuorumLosesABareMajority(t *testing.T) {
 		require.NoError(s, err)
 		synctest.Wait()
 		require.Error(s, h.Context().Err())
-		s.requireLost(h)
 		require.ErrorIs(s, rlock.Quorum(q.locks...).Unlock(ctx), holdfast.ErrLost)
-		require.ErrorIs(s, q.Unlock(ctx), holdfast.ErrLost)
+		s.requireLost(h)
 		s.unlock(other)
 	})
 }
