@@ -249,8 +249,8 @@ fleet() {
   go test -race=false -count=1 ./fleet ${VERBOSE:+-v}
 }
 
-# fixtures has this tree read the fixture of each format, in fake time.
-fixtures() { go test -C "$sources" -count=1; }
+# fixtures has this tree read the fixture of each format, in fake time. The race detector can crash in fake time: go.dev/issue/78156.
+fixtures() { go test -C "$sources" -race=false -count=1; }
 
 # record stores the states of the formats up to $1 with the code of commit $2, and saves them as the fixture of format $1.
 record() {

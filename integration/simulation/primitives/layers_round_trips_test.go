@@ -53,13 +53,11 @@ func TestRoundTripsOfLayeredCode(t *testing.T) {
 		require.Contains(t, string(page), fmt.Sprintf("| %s | %d |", name, r.roundTrips))
 	}
 	playEach(t, 1, rows, func(s scene, r row) {
-		var opts []holdfast.Option
 		if r.replicas {
 			s.Servers[0].AddReplica(distant)
-			opts = append(opts, holdfast.WithReplicas(1, time.Second))
 		}
 		var worked time.Duration
-		call := r.call(s.Process(distant, opts...)[0], func(context.Context) error {
+		call := r.call(s.Process(distant)[0], func(context.Context) error {
 			time.Sleep(query)
 			worked += query
 			return nil
