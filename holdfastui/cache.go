@@ -25,15 +25,18 @@ type cached[T any] struct {
 	validUntil time.Time
 }
 
-// get returns the recent result for key, or else blocks until search has returned a new result.
-func (c *cache[T]) get(key string, search func() T) T {
+// get returns the recent result for key, or else blocks until search has returned a new result. search also reports whether
+// an outage has spoiled that result, which then isn't reused.
+func (c *cache[T]) get(key string, search func() (value T, isSpoiled bool)) T {
 	result, _, _ := c.running.Do(key, func() (any, error) { // a T has its own errors
 		if value, ok := c.load(key); ok {
 			return value, nil
 		}
 		start := time.Now()
-		value := search()
-		c.store(key, cached[T]{value, time.Now().Add(restFactor * time.Since(start))})
+		value, isSpoiled := search()
+		if !isSpoiled {
+			c.store(key, cached[T]{value, time.Now().Add(restFactor * time.Since(start))})
+		}
 		return value, nil
 	})
 	return result.(T)

@@ -13,7 +13,7 @@ func TestCacheKeepsReusedPattern(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var c cache[int]
-		reused.Pass("a*", func(pattern string) int { return c.get(pattern, func() int { return 1 }) })
-		require.Equal(t, 1, c.get("a*", func() int { return 2 }))
+		reused.Pass("a*", func(pattern string) int { return c.get(pattern, func() (int, bool) { return 1, false }) })
+		require.Equal(t, 1, c.get("a*", func() (int, bool) { return 2, false }))
 	})
 }

@@ -24,7 +24,7 @@ import (
 var files embed.FS
 
 var pages = template.Must(template.New("").Funcs(template.FuncMap{
-	"text": text, "age": age, "number": number, "count": count, "abbreviate": abbreviate, "linkName": linkName,
+	"text": text, "age": age, "number": number, "count": count, "shortName": shortName, "linkName": linkName, "deadlockLines": deadlockLines,
 	"due": due, "kindOf": kindOf, "stalledAfter": func() time.Duration { return inspect.StalledAfter },
 }).ParseFS(files, "page.html"))
 
@@ -39,10 +39,12 @@ const policy = "default-src 'none'; style-src 'self'; script-src 'self'; connect
 // The handler has no login. Mount it behind your own authentication, at any path. It shows lock names, labels, file
 // names, the server's address and the prefixes of other clients, so don't show it to one tenant of a shared Redis.
 //
-// A plain word in the page's filter matches any part of a name, and a filter with *, ? or [ is a Redis glob pattern. In
-// the table of names, "Queued clients" counts clients, and "Waiting" counts the calls that are known to wait.
+// A plain word in the page's filter matches any part of a name, and a filter with *, ? or [ is a Redis glob pattern. The
+// name itself always matches. In the table of names, "Queued clients" counts clients, and "Waiting" counts the calls that
+// are known to wait.
 //
 // While a browser shows the page, the handler scans for locks for at most a tenth of the time, for each filter in use.
+// But it repeats a scan at the next update if Redis was unavailable.
 // A scan stops after 3 s or 20,000 names, and a second scan with the same limits then looks only for jobs. The page
 // says if either has stopped early. It still shows up to 20 names for which the reports suggest a problem.
 func Handler(client *holdfast.Client) http.Handler {
@@ -113,6 +115,7 @@ func (h *handler) overview(ctx context.Context, filter string, pageNumber int) p
 		return p
 	}
 	p.List = h.list(ctx, p.Filter, pageNumber, p.Waits)
+	p.Waits = h.withFullNames(ctx, p.Waits)
 	if p.List.Total == 0 {
 		p.Hint = h.hint(ctx, p.Filter)
 	} else if len(p.Waits.Waits)+len(p.Waits.Holds) == 0 { // the names may be those of clients with a longer prefix
@@ -126,7 +129,7 @@ func (h *handler) lockPage(ctx context.Context, name string) page {
 	if err != nil {
 		return page{Err: err}
 	}
-	p := page{Lock: new(newRow(&info)), Waits: holdfast.Waits{At: info.At, Waits: info.SlowWaits, Deadlocks: info.Deadlocks}}
+	p := page{Lock: new(newRow(&info)), Waits: h.withFullNames(ctx, holdfast.Waits{At: info.At, Waits: info.SlowWaits, Deadlocks: info.Deadlocks})}
 	if isUnused(info) {
 		p.Hint = h.hint(ctx, name)
 	} else if info.AgeUnknown() {
@@ -148,13 +151,16 @@ func (h *handler) render(w http.ResponseWriter, p page) {
 	_, _ = html.WriteTo(w) // the browser has gone away
 }
 
-// text escapes what isn't printable, such as characters that reverse the direction of text. Templates escape HTML.
+// text escapes what isn't printable, such as characters that reverse the direction of text, and the spaces that a browser
+// would hide. Templates escape HTML.
 func text(s string) string {
 	var b []byte
 	for i, r := range s {
 		switch {
 		case r == utf8.RuneError && !strings.HasPrefix(s[i:], "\uFFFD"):
 			b = fmt.Appendf(b, `\x%02x`, s[i])
+		case r == ' ' && (i == 0 || i == len(s)-1 || s[i-1] == ' '):
+			b = append(b, `\x20`...)
 		case strconv.IsPrint(r):
 			b = utf8.AppendRune(b, r)
 		default:

@@ -2,7 +2,10 @@ package holdfastui
 
 import (
 	"context"
+	"errors"
 	"strings"
+
+	"github.com/holdfast-go/holdfast"
 )
 
 // hint says where else to look when the page has found nothing.
@@ -26,11 +29,11 @@ type prefixSearch struct {
 // hint searches for the prefixes of other clients. wanted is the name or the filter of the page, if any.
 func (h *handler) hint(ctx context.Context, wanted string) *hint {
 	const maxPrefixes = 10
-	search := h.prefixes.get("", func() prefixSearch {
+	search := h.prefixes.get("", func() (prefixSearch, bool) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.maxScanTime)
 		defer cancel()
 		found, err := h.client.ReportedPrefixes(ctx)
-		return prefixSearch{found, err}
+		return prefixSearch{found, err}, errors.Is(err, holdfast.ErrUnavailable)
 	})
 	own, result := h.location(), &hint{Incomplete: search.err != nil}
 	if rest, ok := strings.CutPrefix(wanted, own.Prefix); ok && own.Prefix != "" {

@@ -116,7 +116,7 @@ type list struct {
 
 // list returns the given page of the names that match filter, the problems first.
 func (h *handler) list(ctx context.Context, filter string, page int, all holdfast.Waits) *list {
-	s := h.scan(ctx, patternOf(filter))
+	s := h.scanFor(ctx, filter)
 	l := &list{Incomplete: s.Incomplete, LacksJobs: s.LacksJobs, Err: s.Err}
 	if age := time.Since(s.Began); age > staleAfter {
 		l.Age = age
@@ -154,7 +154,7 @@ func (h *handler) addSuspects(ctx context.Context, l *list, byKey map[string]row
 		switch r := newRow(&info); {
 		case isUnused(info):
 			delete(byKey, info.Key)
-		case isListed || !isGlob(filter) && strings.Contains(info.Name, filter):
+		case isListed || strings.Contains(info.Name, filter):
 			byKey[info.Key] = r
 		case r.status == statusStuck:
 			l.Stuck = append(l.Stuck, r)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"html"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -97,12 +98,13 @@ func TestProblemsComeFirstHoweverManyNames(t *testing.T) {
 func TestFilterMatchesSubstringsAndPatterns(t *testing.T) {
 	t.Parallel()
 	c := connect(t, redistest.For(t).URL())
-	for _, name := range []string{"order:1001", "reorder", `a\b`} {
+	for _, name := range []string{"order:1001", "reorder", `a\b`, "cart4", "cart[42]"} {
 		lock(t, c, name)
 	}
 	h := slowMachineHandler(c)
 	for filter, want := range map[string][]string{
 		"order": {"order:1001", "reorder"}, " 100 ": {"order:1001"}, "order*": {"order:1001"}, `\`: {`a\b`}, `"><b>`: nil,
+		"cart[42]": {"cart4", "cart[42]"},
 	} {
 		page := get(h, "/?pattern="+url.QueryEscape(filter))
 		require.Equal(t, want, listed(page), filter)
@@ -204,4 +206,51 @@ func TestReentryIsNoOtherProcess(t *testing.T) {
 			require.Equal(t, want, strings.Contains(text, "and other"), text)
 		}
 	}
+}
+
+func TestNamesThatDifferInSpacesLookDifferent(t *testing.T) {
+	t.Parallel()
+	c := connect(t, redistest.For(t).URL())
+	for _, name := range []string{"a b", "a  b", "a b "} {
+		lock(t, c, name)
+	}
+	require.Equal(t, []string{`a \x20b`, "a b", `a b\x20`}, listed(get(slowMachineHandler(c), "/")))
+}
+
+func TestLongNamesKeepTheirEnds(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	c, long := connect(t, redistest.For(t).URL()), strings.Repeat("n", 295)
+	north, south := lock(t, c, long+"north"), lock(t, c, long+"south")
+	var calls sync.WaitGroup
+	t.Cleanup(calls.Wait)
+	calls.Go(func() { _, _ = c.Lock(south.Name()).Lock(north.Context()) }) // until the test ends
+	calls.Go(func() { _, _ = c.Lock(north.Name()).Lock(south.Context()) })
+	h := slowMachineHandler(c)
+	for _, target := range []string{"/", "/?lock=" + north.Name()} {
+		cycle := await(t, h, target, `<ol>(<li>.*waits at.*)</ol>`)[1]
+		require.Regexp(t, `nnorth&#34;`, cycle)
+		require.Regexp(t, `nsouth&#34;`, cycle)
+		require.NotContains(t, cycle, "bytes")
+	}
+	shown := shortName(north.Name())
+	require.Equal(t, []string{shown}, listed(get(h, "/?pattern="+shown[strings.LastIndex(shown, "…")+len("…"):])))
+	require.NotEqual(t, shortName(long+"a"+long), shortName(long+"b"+long))
+}
+
+func TestScanThatAnOutageHasSpoiledIsRepeated(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	srv := redistest.Start(t)
+	lock(t, connect(t, srv.URL()), "n")
+	c, err := holdfast.Open(srv.URL(), holdfast.WithPrefix(t.Name()+":"), holdfast.WithLogger(slog.New(slog.DiscardHandler)))
+	require.NoError(t, err)
+	defer c.Close()
+	h := Handler(c).(*handler)
+	redistest.Eventually(t, func() bool { return c.Ping(t.Context()) == nil }, "it is connected")
+	srv.Pause()
+	failed := h.scan(t.Context(), "*")
+	srv.Resume()
+	require.True(t, failed.Incomplete || failed.Err != nil)
+	require.NotSame(t, failed, h.scan(t.Context(), "*"))
 }

@@ -3,6 +3,8 @@ package holdfastui
 import (
 	"cmp"
 	"context"
+	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +15,8 @@ import (
 const (
 	maxScanTime = 3 * time.Second
 	maxNames    = 20_000
+	// maxSilence is the time without a reply from which a scan counts as spoiled by an outage. It may end without an error.
+	maxSilence = time.Second
 )
 
 // scan is the result of one search for locks. It is shared, and never changes.
@@ -22,27 +26,48 @@ type scan struct {
 	LacksJobs  bool  // the search for jobs has stopped early too
 	Err        error // the first one
 	Began      time.Time
+
+	isSpoiled bool // Redis was unavailable
 }
 
 // scan returns a recent search for a glob pattern. If the search stops early, a second search adds the jobs, because no
 // report points to a job that fails.
 func (h *handler) scan(ctx context.Context, pattern string) *scan {
-	return h.scans.get(pattern, func() *scan {
+	return h.scans.get(pattern, func() (*scan, bool) {
 		s := &scan{Began: time.Now()}
 		s.Incomplete = !h.collect(inspect.WithoutIdleTokens(ctx), pattern, s)
 		if s.Incomplete {
 			s.LacksJobs = !h.collect(inspect.WithOnlyJobs(ctx), pattern, s)
 		}
-		return s
+		return s, s.isSpoiled
 	})
+}
+
+// scanFor returns a recent search for a filter. A pattern with [ or \ doesn't match its own text, so that takes a second search.
+func (h *handler) scanFor(ctx context.Context, filter string) *scan {
+	s := h.scan(ctx, patternOf(filter))
+	if !isGlob(filter) || !strings.ContainsAny(filter, `[\`) {
+		return s
+	}
+	text := h.scan(ctx, "*"+literal(filter)+"*")
+	return &scan{
+		Locks: slices.Concat(s.Locks, text.Locks), Incomplete: s.Incomplete || text.Incomplete, LacksJobs: s.LacksJobs || text.LacksJobs,
+		Err: cmp.Or(s.Err, text.Err), Began: slices.MinFunc([]time.Time{s.Began, text.Began}, time.Time.Compare),
+	}
 }
 
 // collect adds the names that match pattern to s, and reports whether it found all of them within its limits.
 func (h *handler) collect(ctx context.Context, pattern string, s *scan) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.maxScanTime)
 	defer cancel()
-	limit := len(s.Locks) + h.maxNames
-	for info, err := range h.client.Locks(ctx, pattern) {
+	limit, repliedAt := len(s.Locks)+h.maxNames, time.Now()
+	onReply := func() {
+		s.isSpoiled = s.isSpoiled || time.Since(repliedAt) >= maxSilence
+		repliedAt = time.Now()
+	}
+	for info, err := range h.client.Locks(inspect.WithProgress(ctx, func(inspect.Progress) { onReply() }), pattern) {
+		onReply() // or the end of ctx
+		s.isSpoiled = s.isSpoiled || errors.Is(err, holdfast.ErrUnavailable)
 		if ctx.Err() != nil || len(s.Locks) == limit {
 			return false
 		}

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/report"
 )
@@ -162,7 +161,7 @@ func (d Deadlock) Lines() []string {
 		if len(w.BlockedBy) > 0 {
 			reason = "held by " + w.BlockedBy[0].String()
 		}
-		lines[i] = fmt.Sprintf("%s waits at %s for %s, %s", text(w.Label()), text(w.Where), errs.Quote(w.Name), reason)
+		lines[i] = fmt.Sprintf("%s waits at %s for %q, %s", text(w.Label()), text(w.Where), w.Name, reason) // a long name is abbreviated already
 	}
 	return lines
 }

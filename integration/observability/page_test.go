@@ -2,10 +2,12 @@ package observability
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/internal/programs"
 )
 
@@ -77,4 +79,72 @@ func TestPage(t *testing.T) {
 	b.await(`document.readyState == "complete"`) // the page's script may still be loading
 	incident.site.Close()
 	b.await(`!document.getElementById("offline").hidden`)
+}
+
+// The page stays current, and stays usable, while an engineer works with it.
+func TestPageInUse(t *testing.T) {
+	t.Parallel()
+	s := startService(t)
+	b := startBrowser(t, programs.Find(t, "viewers", "chromium", "chromium"))
+	call[struct{}](b, "Emulation.setFocusEmulationEnabled", `{"enabled": true}`)
+	worker := s.open("worker")
+	lock := func(name string) *holdfast.Hold {
+		h, err := worker.Lock(name).Lock(t.Context())
+		require.NoError(t, err)
+		return h
+	}
+	const loaded = `document.readyState == "complete" && `
+
+	// A selection survives an update, and doesn't keep an old holder on the page.
+	first := lock("m")
+	b.open(s.url() + "?lock=m")
+	b.await(loaded + `(getSelection().selectAllChildren(document.querySelector('[data-label="ID"] code')), window.asOf = document.querySelector("time").innerText)`)
+	b.await(fmt.Sprintf(`document.querySelector("time").innerText != asOf && getSelection().toString() == %q`, first.Owner()))
+	require.NoError(t, first.Unlock(t.Context()))
+	b.await(fmt.Sprintf(`document.body.innerText.includes(%q)`, lock("m").Owner()))
+
+	// The focus follows its link.
+	const link = `document.querySelector('#locks a[href="?lock=m"]')`
+	b.open(s.url())
+	b.await(loaded + `(` + link + `.focus({focusVisible: true}), true)`)
+	lock("l")
+	b.await(`document.querySelectorAll("#locks a").length == 2 && document.activeElement == ` + link)
+
+	// A link stays in place while it is pressed.
+	at := call[struct {
+		Result struct{ Value struct{ X, Y float64 } }
+	}](b, "Runtime.evaluate",
+		`{"expression": %q, "returnByValue": true}`, link+".getBoundingClientRect().toJSON()").Result.Value
+	mouse := func(event string) {
+		call[struct{}](b, "Input.dispatchMouseEvent", `{"type": %q, "x": %f, "y": %f, "button": "left", "clickCount": 1}`, event, at.X+3, at.Y+8)
+	}
+	mouse("mousePressed")
+	lock("k")
+	b.await(`!document.getElementById("paused").hidden`)
+	mouse("mouseReleased")
+	b.await(`document.querySelector("h1").innerText.trim() == "m"`)
+
+	// A long name takes no room from the other columns.
+	for i := range 90 {
+		lock(fmt.Sprint("cart:", i))
+	}
+	const height = `document.querySelector('#locks a[href="?lock=m"]').closest("tr").offsetHeight`
+	b.open(s.url())
+	b.await(loaded + `document.querySelectorAll("#locks a").length == 93 && (window.rowHeight = ` + height + `)`)
+	lock(strings.Repeat("long", 45))
+	b.await(`document.querySelectorAll("#locks a").length == 94 && ` + height + ` <= rowHeight`)
+	b.screenshot("long-name")
+
+	// An outage and its end show despite the focus.
+	b.await(`(` + link + `.focus(), true)`)
+	admin := s.redis.Client(t)
+	require.NoError(t, admin.Do(t.Context(), "acl", "setuser", "default", "-@read", "-@scripting").Err())
+	b.await(`document.querySelector("main > .problem.deadlock") && !document.querySelector("#locks")`)
+	require.NoError(t, admin.Do(t.Context(), "acl", "setuser", "default", "+@all").Err())
+	b.await(link)
+
+	// The notice is visible wherever the reader is.
+	b.await(`(scrollTo(0, document.body.scrollHeight), scrollY > 0)`)
+	s.site.Close()
+	b.await(`(r => r.height > 0 && r.top >= 0 && r.bottom <= innerHeight)(document.getElementById("offline").getBoundingClientRect())`)
 }

@@ -1,0 +1,55 @@
+package holdfastui
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-go/holdfast"
+)
+
+// shortName returns a name as the page shows it. A long name keeps its beginning and its end, which the filter finds. A hash
+// stands for the middle, so that different names look different.
+func shortName(name string) string {
+	const head, tail, hashDigits = 60, 40, 6 // the first two are bytes
+	short := abbreviate(name)
+	if short == name {
+		return name
+	}
+	return strings.ToValidUTF8(name[:head], "") + "…" + short[len(short)-hashDigits:] + "…" + strings.ToValidUTF8(name[len(name)-tail:], "")
+}
+
+// deadlockLines is Deadlock.Lines with the names as the page shows them.
+func deadlockLines(d holdfast.Deadlock) []string {
+	d.Steps = slices.Clone(d.Steps)
+	for i := range d.Steps {
+		d.Steps[i].Name = shortName(d.Steps[i].Name)
+	}
+	return d.Lines()
+}
+
+// withFullNames returns a copy of all in which the waits have their full names. Reports abbreviate a long name, and omit its end.
+// It looks up at most maxSuspects names, and leaves those that it doesn't find.
+func (h *handler) withFullNames(ctx context.Context, all holdfast.Waits) holdfast.Waits {
+	full := make(map[string]string)
+	restore := func(waits []holdfast.SlowWait) []holdfast.SlowWait {
+		waits = slices.Clone(waits)
+		for i, w := range waits {
+			if _, isKnown := full[w.Name]; !isKnown && len(full) < maxSuspects && abbreviation.MatchString(w.Name) {
+				full[w.Name] = w.Name
+				if info, err := h.find(ctx, w.Name); err == nil { // otherwise the table of names has the error
+					full[w.Name] = info.Name
+				}
+			}
+			waits[i].Name = cmp.Or(full[w.Name], w.Name)
+		}
+		return waits
+	}
+	all.Deadlocks = slices.Clone(all.Deadlocks)
+	for i, d := range all.Deadlocks {
+		all.Deadlocks[i].Steps = restore(d.Steps)
+	}
+	all.Waits = restore(all.Waits)
+	return all
+}
