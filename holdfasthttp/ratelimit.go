@@ -110,7 +110,7 @@ func RateLimit(client *holdfast.Client, cfg RateLimitConfig) (Middleware, error)
 	case cfg.Limits != nil && (cfg.Limit != 0 || cfg.Per != 0):
 		return nil, errs.Invalid("RateLimit: set either Limit and Per, or Limits")
 	case cfg.Limits == nil && (cfg.Limit < 1 || cfg.Limit > maxLimit):
-		return nil, errs.Invalid("RateLimit: Limit is %d; it must be between 1 and %d, unless Limits is set", cfg.Limit, maxLimit)
+		return nil, errs.Invalid("RateLimit: Limit is %d; it must be between 1 and %d, unless Limits is set", cfg.Limit, int64(maxLimit))
 	case cfg.Limits == nil && cfg.Per < time.Millisecond:
 		return nil, errs.Invalid("RateLimit: Per (%v) must be at least a millisecond: is a unit missing, as in time.Minute?", cfg.Per)
 	case slip.MissingUnit(cfg.Per) != "":

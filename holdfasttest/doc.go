@@ -16,5 +16,5 @@
 //
 // Use it to test how your code uses locks. It is a single server without replicas, ACL users or
 // persistence, and its Lua interpreter differs from that of Redis. Use a real Redis to test failovers
-// or to measure latency.
+// or to measure latency. In a 32-bit program some calls hang, because its server, miniredis, cuts a script's numbers to int.
 package holdfasttest

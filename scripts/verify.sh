@@ -18,7 +18,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-parts=(lint test failovers topologies integration redisson compat install newest examples
+parts=(lint test failovers topologies integration redisson compat install platforms newest examples
   histories race liveness load compare faults outages replicas incidents containers chaos soak stack bench)
 named_parts=(envoy) # these need a program that no script installs, so they run only if they are named
 
@@ -61,6 +61,8 @@ long_redisson() {
 part_compat() { step "compat" scripts/compat.sh; }
 
 part_install() { step "install" env GOFLAGS="$GOFLAGS -race=false" scripts/install.sh; }
+
+part_platforms() { step "platforms" scripts/platforms.sh; }
 
 part_newest() {
   step "set-up" scripts/programs.sh servers

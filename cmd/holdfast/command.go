@@ -8,7 +8,7 @@ import (
 )
 
 // command is a running child process. Its job is the command and those of its descendants that
-// stay in the process group in which it started.
+// stay in the process group in which it started, or on Windows in its job object.
 type command struct {
 	cmd    *exec.Cmd
 	group  bool // the process leads its own process group
@@ -18,6 +18,7 @@ type command struct {
 	owner   string       // the holder ID, which is in the job's environment
 	members map[int]bool // the process IDs that the last search found
 
+	job      jobObject     //nolint:unused // on Windows
 	terminal *terminalLoan // nil if there is no terminal to lend
 	undo     []func()
 }
@@ -40,7 +41,7 @@ func start(cmd *exec.Cmd, owner string, warn func(string)) (*command, error) {
 			started <- err
 			return
 		}
-		c.undo = append(c.undo, c.guard())
+		c.undo = append(c.undo, c.guard(warn))
 		if c.group {
 			c.terminal = offerTerminal(cmd.Process.Pid, warn)
 		}

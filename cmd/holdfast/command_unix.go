@@ -15,6 +15,12 @@ var caughtSignals = []os.Signal{
 	syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2,
 }
 
+// canTerminate is true, because SIGTERM asks a process to exit. killVerb is how messages name a kill.
+const canTerminate, killVerb = true, "sending SIGKILL to"
+
+// jobObject exists only on Windows.
+type jobObject struct{}
+
 // attributes puts the command in its own process group if group is set.
 // On Linux it also makes the command die with this process.
 func attributes(group bool) *syscall.SysProcAttr {
@@ -52,7 +58,7 @@ func ignore(signals ...os.Signal) (undo func()) {
 
 // guard kills the command's process group if this process dies. It starts a shell that waits for EOF
 // on a pipe that only this process keeps open. Without /bin/sh, only dieWithParent applies.
-func (c *command) guard() (stopGuard func()) {
+func (c *command) guard(func(string)) (stopGuard func()) {
 	if !c.group {
 		return func() {}
 	}

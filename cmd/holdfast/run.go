@@ -205,7 +205,7 @@ func (c *runCmd) lockReadings(ctx context.Context, client *holdfast.Client, r re
 func (c *runCmd) supervise(p *program, cmd *exec.Cmd, hold *holdfast.Hold, owner string, signals <-chan os.Signal) error {
 	var printer sync.WaitGroup // a blocked stderr must not delay stopping the command
 	defer printer.Wait()
-	messages := make(chan string, 5) // at most five messages are sent
+	messages := make(chan string, 6) // at most six messages are sent
 	defer close(messages)
 	printer.Go(func() {
 		for line := range messages {
@@ -224,7 +224,7 @@ func (c *runCmd) supervise(p *program, cmd *exec.Cmd, hold *holdfast.Hold, owner
 		}
 	}
 	ctx := hold.Context() // only a loss cancels it
-	if c.Lease == nil {
+	if c.Lease == nil && canTerminate {
 		var stop func()
 		ctx, stop = untilNearExpiry(hold, min(c.Grace, c.renewedLease()/3))
 		defer stop()

@@ -51,7 +51,7 @@ func (s *supervisor) wait(ctx context.Context, signals <-chan os.Signal) int {
 			if exited == nil {
 				who = "the command's remaining processes"
 			}
-			s.warn(fmt.Sprintf("%s did not exit within %v; sending SIGKILL", who, s.grace))
+			s.warn(fmt.Sprintf("%s did not exit within %v; %s the job", who, s.grace, killVerb))
 			s.kill()
 		case <-exited:
 			exited = nil
@@ -91,8 +91,8 @@ func (s *supervisor) stop(cause error) {
 	switch {
 	case s.state >= jobInGrace:
 		s.warn(fmt.Sprintf("%v; the command's remaining processes are already being stopped", cause))
-	case s.grace == 0:
-		s.warn(fmt.Sprintf("%v; sending SIGKILL to the command", cause))
+	case s.grace == 0, !canTerminate:
+		s.warn(fmt.Sprintf("%v; %s the command", cause, killVerb))
 		s.kill()
 	default:
 		s.warn(fmt.Sprintf("%v; sending SIGTERM to the command, then SIGKILL after %v", cause, s.grace))

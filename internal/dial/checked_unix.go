@@ -139,7 +139,7 @@ func (c *checkedConn) StallTimeout() time.Duration {
 // or after keep-alive has failed.
 func (c *checkedConn) Close() error {
 	c.acks.stop()
-	if err := c.Conn.Close(); !script.IsBrokenConn(err) && !errors.Is(err, syscall.ETIMEDOUT) {
+	if err := c.Conn.Close(); !script.IsBrokenConn(err) && !script.IsKernelTimeout(err) {
 		return err
 	}
 	return nil

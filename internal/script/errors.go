@@ -39,15 +39,28 @@ func MayPass(err error, hasWorked bool) bool {
 	return Temporary(err) || (hasWorked && errors.Is(err, errs.ErrDenied))
 }
 
-// IsTimeout reports whether a command got no reply or no connection in time. ETIMEDOUT means that the kernel has given up
-// on the connection.
+// A socket of Windows returns these errors instead of those of package syscall. No other system has such numbers.
+const (
+	wsaNetReset    syscall.Errno = 10052 // a keep-alive has failed
+	wsaConnAborted syscall.Errno = 10053
+	wsaConnReset   syscall.Errno = 10054
+	wsaTimedOut    syscall.Errno = 10060
+)
+
+// IsTimeout reports whether a command got no reply or no connection in time.
 func IsTimeout(err error) bool {
-	return errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, syscall.ETIMEDOUT)
+	return errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) || IsKernelTimeout(err)
+}
+
+// IsKernelTimeout reports whether the kernel has given up on the connection.
+func IsKernelTimeout(err error) bool {
+	return errors.Is(err, syscall.ETIMEDOUT) || errors.Is(err, wsaTimedOut)
 }
 
 // IsBrokenConn reports whether the other side had closed the connection.
 func IsBrokenConn(err error) bool {
-	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) ||
+		errors.Is(err, wsaNetReset) || errors.Is(err, wsaConnAborted) || errors.Is(err, wsaConnReset)
 }
 
 // CanceledError returns the error of a call that stopped waiting because ctx ended or the client was closed.

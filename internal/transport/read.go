@@ -2,9 +2,7 @@ package transport
 
 import (
 	"context"
-	"errors"
 	"os"
-	"syscall"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -61,7 +59,7 @@ func (t *Transport) avoidDeadConns(ctx context.Context, key string, read func(co
 		bound, cancel := t.sendContext(ctx)
 		defer cancel()
 		err = read(bound)
-		isLate := time.Since(sentAt) >= t.cfg.Timeouts.Overdue || errors.Is(err, syscall.ETIMEDOUT)
+		isLate := time.Since(sentAt) >= t.cfg.Timeouts.Overdue || script.IsKernelTimeout(err)
 		if timedOut = err != nil && !IsReply(err) && isLate; timedOut {
 			err = os.ErrDeadlineExceeded // go-redis may report the end of bound instead
 		}

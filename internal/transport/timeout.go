@@ -7,11 +7,11 @@ import (
 	"net"
 	"os"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/timeouts"
 )
 
@@ -86,7 +86,7 @@ func mapConnectTimeout(err error) error {
 // isSocketTimeout reports whether a dial, a read or a write has timed out, as opposed to a context.
 func isSocketTimeout(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
-	return (ok && op.Timeout()) || isAny(err, os.ErrDeadlineExceeded, syscall.ETIMEDOUT)
+	return (ok && op.Timeout()) || errors.Is(err, os.ErrDeadlineExceeded) || script.IsKernelTimeout(err)
 }
 
 // hideContextDeadline keeps the timeout of a socket from matching context.DeadlineExceeded, which callers take for their

@@ -176,6 +176,16 @@ func (p *Proxy) Cut() {
 	}
 }
 
+// Reset is like Cut, but resets each TCP connection, as a load balancer does with idle ones.
+func (p *Proxy) Reset() {
+	for _, l := range p.current() {
+		if conn, ok := l.client.(*net.TCPConn); ok {
+			_ = conn.SetLinger(0) // fails only if it is closed already
+		}
+		l.cut()
+	}
+}
+
 // SetLatency delays each reply and message by a random duration between low and high. The delays of pipelined
 // replies overlap rather than add up, and order is preserved. Zero values turn it off.
 func (p *Proxy) SetLatency(low, high time.Duration) {
