@@ -52,7 +52,9 @@ var ErrUnavailable = errs.ErrUnavailable
 //
 //   - After an unlock, do nothing. The client retries in the background until it is closed, and at worst the lease
 //     expires.
-//   - After a change such as TrySetPermits or RaiseToken, check with [Client.Inspect] before you repeat the call.
+//   - Don't repeat Release or CountDown: the client retries until it is closed. If it logs "a release may not have reached
+//     Redis", correct the number.
+//   - After another change, such as TrySetPermits or RaiseToken, check with [Client.Inspect] before you repeat the call.
 //   - After a call on a quota, the quota may have been charged. A repeated Settle may charge twice, but never refunds
 //     twice.
 //   - If the error also matches [ErrDenied], a missing ACL permission stopped a script partway. Grant that permission
@@ -79,7 +81,7 @@ var ErrDenied = errs.ErrDenied
 
 // ErrNotReplicated means that fewer replicas than [WithReplicas] requires acknowledged a write in time. See
 // [NotReplicatedError]. Without that option, a silent replica causes [ErrUnavailable].
-// Check connected_slaves and lag in the primary's INFO replication, and repair the replica. If you
+// Check connected_slaves in the primary's INFO replication, and redis-cli --latency from the replica's machine. If you
 // require fewer replicas instead, a failover can lose a lock.
 //
 // An acquisition that fails with this error is undone. The exception is Allow on a quota or a rate limiter, whose
