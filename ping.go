@@ -53,7 +53,7 @@ func (c *Client) Ping(ctx context.Context) error {
 // checks are, in this order:
 //
 //   - connection: whether Redis replies, and accepts the password and the database. The check also warns about a
-//     duration that seems to lack a unit, and about a stray character in the prefix.
+//     duration that seems to lack a unit.
 //   - tls: whether the handshake succeeds, the connection is encrypted, and the server's certificate is verified. With
 //     TLS and the default timeouts of [Open], the client normally keeps its connections open during a short stall of
 //     Redis. That requires the operating system to report unacknowledged packets. If such a client runs on a system

@@ -9,8 +9,7 @@ import (
 // innerRefusal records that a RateLimit inside Idempotency has refused a request. The handler hasn't run then, so that response
 // isn't stored.
 type innerRefusal struct {
-	status   atomic.Int64 // of the latest refusal
-	refusals atomic.Int64
+	status atomic.Int64 // of the latest refusal
 	// hasServed means that a copy of the request has passed every RateLimit, as the first item of a batch may.
 	hasServed atomic.Bool
 }
@@ -42,14 +41,26 @@ func serveUnlessRefused(status int, next http.Handler, w http.ResponseWriter, r 
 	case !isInside:
 	case status != 0:
 		f.status.Store(int64(status))
-		f.refusals.Add(1)
 	default:
-		before := f.refusals.Load()
-		next.ServeHTTP(w, r)
-		if f.refusals.Load() == before {
+		f.serve(next, w, r)
+	}
+}
+
+// serve calls next for a request that a RateLimit has admitted. A further RateLimit may still refuse it.
+func (f *innerRefusal) serve(next http.Handler, w http.ResponseWriter, r *http.Request) {
+	var further innerRefusal
+	admitted := r.WithContext(context.WithValue(r.Context(), innerRefusalKeyOf(r), &further))
+	defer func() {
+		if status := further.status.Load(); status != 0 && !further.hasServed.Load() {
+			f.status.Store(status)
+		} else {
 			f.hasServed.Store(true)
 		}
-	}
+		if admitted.Pattern != r.Pattern || admitted.MultipartForm != r.MultipartForm { // see exchange.callHandler
+			r.Pattern, r.MultipartForm = admitted.Pattern, admitted.MultipartForm
+		}
+	}()
+	next.ServeHTTP(w, admitted)
 }
 
 // is reports whether a response is only the refusal.

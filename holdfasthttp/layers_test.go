@@ -56,7 +56,9 @@ func TestRefusalOfAnInnerRateLimitIsNotStored(t *testing.T) {
 	cfg := holdfasthttp.RateLimitConfig{Name: "api", Key: user, Timeout: redistest.Hang, Limits: func(*http.Request) []rquota.Limit { return plan }}
 	limit, err := holdfasthttp.RateLimit(c, cfg)
 	require.NoError(t, err)
-	send := serve(t, once(http.StripPrefix("/v1", once(limit(counting())))))
+	lax, err := holdfasthttp.RateLimit(c, holdfasthttp.RateLimitConfig{Name: "lax", Key: user, Timeout: redistest.Hang, Limit: 100, Per: time.Hour})
+	require.NoError(t, err)
+	send := serve(t, once(http.StripPrefix("/v1", once(lax(limit(counting()))))))
 	require.Equal(t, http.StatusCreated, send("POST /v1/", "").status)
 	require.Equal(t, http.StatusTooManyRequests, send("POST /v1/", "", key).status)
 

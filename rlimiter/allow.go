@@ -38,7 +38,7 @@ type Decision struct {
 //   - ErrNotReplicated: the permits stay used up
 //   - ErrDenied, ErrClosed, or the context's error
 func (l *Limiter) Allow(ctx context.Context, n int64) (Decision, error) {
-	if err := cmp.Or(l.defaultErr, l.validatePermits(opAcquire, n), l.obj.ValidateOpen(ctx, opAcquire)); err != nil {
+	if err := cmp.Or(l.defaultErr, l.validatePermits(opAcquire, n), l.obj.ValidateAcquire(ctx, opAcquire)); err != nil {
 		return Decision{}, err
 	}
 	finish := l.obj.Svc.BeginAcquire(l.subject(ctx, n))

@@ -197,6 +197,11 @@ func (l *composite) register(g *compositeHold, o hold.Options) *Hold {
 	}
 	g.SetLimit(hold.NewLimit(o.MaxHold))
 	l.holds.add(g)
+	if g.fixedLease || o.MaxHold > 0 {
+		if outer := l.holds.outerOf(g); outer != nil {
+			outer.addReentry(g)
+		}
+	}
 	return &Hold{g}
 }
 
@@ -214,7 +219,7 @@ func (l *composite) releaseExpired(ctx context.Context) {
 			if !g.ExpiresAt().IsZero() { // it was extended, or a quorum has lost only a minority
 				l.holds.checkAt(g, g.nextMemberExpiry())
 			}
-		case g.remainingMargin() <= 0 || l.holds.isNested(g):
+		case g.remainingMargin() <= 0 || l.holds.outerOf(g) != nil:
 			g.discard(ctx)
 		default:
 			margin := g.remainingMargin()
@@ -250,9 +255,12 @@ func (l *composite) unlock(ctx context.Context, site hold.CallSite) error {
 		return err
 	}
 	l.releaseExpired(ctx)
-	for g := range l.holds.unlockTargets(owner.ScopeOf(ctx)) {
+	scope := owner.ScopeOf(ctx)
+	for g := range l.holds.unlockTargets(scope) {
 		if !g.ending.Load() && g.allMembersEnded() { // they were lost, or released individually
 			g.discard(ctx)
+		} else if lost := g.lostReentry(scope); lost != nil {
+			return lost.Unlock(ctx)
 		} else if err = g.claimEnd(); err == nil {
 			return g.release(ctx)
 		}

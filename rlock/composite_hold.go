@@ -33,12 +33,14 @@ type compositeHold struct {
 
 	isWatched        atomic.Bool // it has a fixed lease, and its context was requested
 	ending           atomic.Bool // a caller has begun to release or detach it
+	isUnlocked       atomic.Bool // its holder has called Unlock
 	releaseScheduled atomic.Bool // releaseExpired has scheduled its release
 
-	mu      sync.Mutex // locked before the mutex of a member
-	members []*Hold    // not empty; for a quorum it can grow until ending is set
-	terms   terms
-	endErr  error // the result of the release or the detach
+	mu        sync.Mutex // locked before the mutex of a member
+	members   []*Hold    // not empty; for a quorum it can grow until ending is set
+	terms     terms
+	reentries []*compositeHold // see composite_reentry.go; it is replaced, never modified
+	endErr    error            // the result of the release or the detach
 }
 
 // snapshot returns the current members. The caller must not modify the slice.
@@ -205,6 +207,7 @@ func (g *compositeHold) finish(err error) {
 
 // Unlock implements hold.Impl.
 func (g *compositeHold) Unlock(ctx context.Context) error {
+	g.isUnlocked.Store(true)
 	if err := g.claimEnd(); err != nil {
 		g.unlockLostMembers(ctx)
 		return err
@@ -223,7 +226,10 @@ func (g *compositeHold) unlockLostMembers(ctx context.Context) {
 }
 
 // release releases all members. The caller must have won claimEnd.
-func (g *compositeHold) release(ctx context.Context) error { return g.endMembers(ctx, (*Hold).Unlock) }
+func (g *compositeHold) release(ctx context.Context) error {
+	g.isUnlocked.Store(true)
+	return g.endMembers(ctx, (*Hold).Unlock)
+}
 
 // endMembers calls end for all members concurrently, and finishes the hold.
 func (g *compositeHold) endMembers(ctx context.Context, end func(*Hold, context.Context) error) error {

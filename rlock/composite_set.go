@@ -148,26 +148,26 @@ func (s *holdSet) unlockTargets(scope *owner.Scope) iter.Seq[*compositeHold] {
 	}
 }
 
-// isNested reports whether g re-entered another hold that is still held.
-func (s *holdSet) isNested(g *compositeHold) bool {
+// outerOf returns the hold that g has re-entered, or nil if there is none that is still held.
+func (s *holdSet) outerOf(g *compositeHold) *compositeHold {
 	scope := owner.ScopeOf(g.parentCtx)
 	isHeld := func(outer *compositeHold) bool {
 		return outer != g && !outer.ending.Load() && !outer.ExpiresAt().IsZero()
 	}
 	for outer := range s.search(s.enclosingLocked, scope) {
 		if isHeld(outer) {
-			return true
+			return outer
 		}
 	}
 	if scope.Owner == nil {
-		return false
+		return nil
 	}
 	for outer := range s.search(s.nestedInLocked, scope) {
 		if scope.Owner.Same(owner.From(outer.parentCtx)) && isHeld(outer) {
-			return true
+			return outer
 		}
 	}
-	return false
+	return nil
 }
 
 // finder returns the newest hold that is related to scope in some way and has a sequence number below before. It
@@ -202,10 +202,7 @@ func (s *holdSet) nestedInLocked(scope *owner.Scope, before uint64) (found *comp
 
 // enclosingLocked is the finder of the holds from whose context scope derives.
 func (s *holdSet) enclosingLocked(scope *owner.Scope, before uint64) (found *compositeHold) {
-	if scope.Owner != nil { // it would hide the innermost hold
-		scope = new(*scope)
-		scope.Owner = nil
-	}
+	scope = withoutOwner(scope)
 	lineage, indexed := scope.Lineage(maxIndexedDepth)
 	if !indexed {
 		return newest(&s.all, 0, before, func(g *compositeHold) bool { return g.place.inner != nil && scope.Within(g.place.inner) })

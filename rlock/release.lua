@@ -23,7 +23,7 @@ if reserved_until ~= '0' then
 end
 local fields = redis.call('HLEN', lock)
 if fields > 1 and redis.call('HDEL', lock, holder) == 1 then -- no mark: the other fields keep the name from being acquired
-  spare_data(lock, redis.call('HKEYS', lock), ARGV[4])
+  spare_data(lock, redis.call('HKEYS', lock), ARGV[4], ttl)
 elseif ttl > 0 or redis.call('HDEL', lock, holder) == 0 then
   local current = fields == 1 and redis.call('HKEYS', lock)[1] or ''
   local client, own_seq = string.match(holder, '^([^:]*):.*:(%d+)$')

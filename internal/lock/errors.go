@@ -136,7 +136,9 @@ func (e *entry) errNoHoldLocked(scope *owner.Scope, mode Mode) error {
 	}
 	switch g := e.enclosing(scope); {
 	case g != nil && !g.isLive() && !errors.Is(g.cause, errs.ErrReleased):
-		e.unlockEndedLocked(g)
+		if g.kind.Mode == mode {
+			e.unlockEndedLocked(g)
+		}
 		return e.errLost(g.cause)
 	case scope.Owner != nil && e.table.unlocked.get(ownerKey{e.id, scope.Owner.ID()}):
 		return e.errNotHeld(errs.GivenBack)

@@ -29,7 +29,8 @@ func (g *grant) forgetLostReentry() {
 func (g *grant) orLostReentry(scope *owner.Scope) *grant {
 	target := g
 	for _, lost := range g.lostReentries {
-		isMeant := lost.scope.Within(scope) || scope.Within(&owner.Scope{Holds: []owner.Hold{lost}})
+		isMeant := lost.scope.Within(scope) || g.entry.enclosing(scope) == lost ||
+			scope.Within(&owner.Scope{Holds: []owner.Hold{lost}})
 		if isMeant && lost.kind.Mode == g.kind.Mode && lost.seq > target.seq {
 			target = lost
 		}

@@ -11,16 +11,24 @@
 -- prefix, HSET order:42 writes into the lock order:42, and would expire with the lease. It reports whether it has done so.
 --
 -- A lock that never expires would be worse. So it leaves a hash with a field that may be a holder ID or a done. mark, and one
--- whose only fields have a colon, which the next caller would take for a holder. It also leaves a TTL above lease, the
+-- whose only field has a colon, which the next caller would take for a holder. It also leaves a TTL above lease, the
 -- longest that the caller has asked for, because that isn't the caller's.
-local function spare_data(lock, fields, lease)
-  local has_data = false
+-- It keeps such a hash for at least reserved ms.
+local function spare_data(lock, fields, lease, reserved)
+  local has_data, has_holder, count = false, false, 0
   for _, field in ipairs(fields) do
-    if string.find(field, ':%-?%d+$') or string.find(field, ':write$') or string.find(field, '^done%.') then
-      return false
+    has_holder = has_holder or string.find(field, ':%-?%d+$') or string.find(field, ':write$') or string.find(field, '^done%.')
+    if field ~= 'mode' then
+      count = count + 1
+      has_data = has_data or count > 1 or not string.find(field, ':', 1, true)
     end
-    has_data = has_data or field ~= 'mode' and not string.find(field, ':', 1, true)
   end
+  local ttl = redis.call('PTTL', lock)
   -- pcall: a user without ACL permission for PERSIST must still be able to unlock.
-  return has_data and redis.call('PTTL', lock) <= tonumber(lease) and redis.pcall('PERSIST', lock) == 1
+  if has_data and not has_holder and ttl <= tonumber(lease) and redis.pcall('PERSIST', lock) == 1 then
+    return true
+  elseif ttl >= 0 and ttl < reserved then
+    redis.call('PEXPIRE', lock, string.format('%.0f', reserved))
+  end
+  return false
 end

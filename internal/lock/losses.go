@@ -31,7 +31,7 @@ type lossKey struct {
 	scope owner.ID
 }
 
-// loss is a lost hold. It doesn't refer to its grant, which would keep the values of the caller's context.
+// loss is a lost hold. It doesn't refer to its grant, which would keep far more memory.
 type loss struct {
 	generation *lossGeneration // nil once it is unlocked
 	key        lossKey

@@ -15,6 +15,9 @@ local result, marker, value, keep = KEYS[2], ARGV[1], ARGV[2], ARGV[3]
 
 local stored = redis.call('GET', result)
 if keep == '0' and stored ~= marker then
+  if not stored then
+    redis.call('PEXPIRE', result, 0) -- changes nothing, but raises READONLY on a demoted primary, whose data is stale
+  end
   return 2
 elseif stored and stored ~= marker and stored ~= value then
   return 0

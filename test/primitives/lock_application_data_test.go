@@ -68,7 +68,7 @@ func (s dataScene) requireSpared(want map[string]string) {
 func TestReleaseSparesTheApplicationsFields(t *testing.T) {
 	eachKindWithData(t, func(s dataScene) {
 		for _, opts := range [][]rlock.Option{nil, {holdfast.Lease(2 * time.Hour)}, {holdfast.AtLeast(3 * time.Hour)}} {
-			for _, want := range []map[string]string{{"status": "paid"}, {"total": "3", "address:city": "Oslo"}} {
+			for _, want := range []map[string]string{{"status": "paid"}, {"total": "3", "address:city": "Oslo"}, {"count:apples": "1", "count:pears": "2"}} {
 				var fields []any
 				for _, name := range slices.Sorted(maps.Keys(want)) {
 					fields = append(fields, name, want[name])
@@ -124,7 +124,7 @@ func TestApplicationsLongerExpiryStays(t *testing.T) {
 	eachKindWithData(t, func(s dataScene) {
 		require.NoError(s, s.lock.Do(s.ctx, func(ctx context.Context) error {
 			return cmp.Or(s.rdb.HSet(ctx, s.key, "status", "paid").Err(), s.rdb.Expire(ctx, s.key, 24*time.Hour).Err())
-		}))
+		}, holdfast.AtLeast(time.Minute)))
 		require.Greater(s, s.rdb.PTTL(s.ctx, s.key).Val(), 23*time.Hour)
 	})
 }

@@ -21,6 +21,7 @@ type lossStory struct {
 	kind, ownership, loss, unlock string
 	reenters                      bool
 	hasInnerLayer                 bool // another layer locks and unlocks the name after the loss
+	losesOnlyReentry              bool // only the re-entry has the Lease or AtMost
 	usesNewValues                 bool // each call gets its lock from the client again
 }
 
@@ -33,7 +34,7 @@ func newLossStory(seed uint64) lossStory {
 		ownership: pickFrom(r, "an owner", "an enclosing lock", "an inner owner"),
 		loss:      pickFrom(r, "none", "Lease", "AtMost", "deleted", "deleted unnoticed"),
 		unlock:    pickFrom(r, "ctx", "ctx", "the hold", "its context", "an inner owner of its context"),
-		reenters:  r.IntN(2) == 0, hasInnerLayer: r.IntN(2) == 0, usesNewValues: r.IntN(2) == 0,
+		reenters:  r.IntN(2) == 0, hasInnerLayer: r.IntN(2) == 0, usesNewValues: r.IntN(2) == 0, losesOnlyReentry: r.IntN(2) == 0,
 	}
 }
 
@@ -73,7 +74,11 @@ func (story lossStory) play(s scene) {
 	}
 
 	opts := map[string][]rlock.Option{"Lease": {holdfast.Lease(time.Second)}, "AtMost": {holdfast.AtMost(time.Second)}}[story.loss]
-	holds := []*holdfast.Hold{s.must(lock().Lock(ctx, opts...))}
+	keepsOuter, outerOpts := story.reenters && story.losesOnlyReentry && opts != nil, opts
+	if keepsOuter {
+		outerOpts = nil
+	}
+	holds := []*holdfast.Hold{s.must(lock().Lock(ctx, outerOpts...))}
 	if story.reenters && story.ownership == "an enclosing lock" {
 		holds = append(holds, s.must(lock().Lock(holds[0].Context(), opts...)))
 	} else if story.reenters {
@@ -87,14 +92,14 @@ func (story lossStory) play(s scene) {
 		time.Sleep(lease)
 	}
 	keepsAMember := story.kind == "multi" && story.loss == "deleted" && story.ownership == "an enclosing lock" // which ctx can't re-enter
-	if story.hasInnerLayer && story.loss != "none" && story.loss != "deleted unnoticed" && !keepsAMember {
+	if story.hasInnerLayer && story.loss != "none" && story.loss != "deleted unnoticed" && !keepsAMember && !keepsOuter {
 		s.must(lock().Lock(ctx))
 		require.NoError(s, lock().Unlock(ctx))
 	}
 
 	for i, h := range slices.Backward(holds) {
 		switch err := story.unlockHold(ctx, lock(), h); {
-		case story.loss == "none":
+		case story.loss == "none", keepsOuter && i == 0:
 			require.NoError(s, err)
 		case story.loss != "deleted unnoticed" || i == 0: // a re-entry ends without a command
 			require.ErrorIs(s, err, holdfast.ErrLost)
