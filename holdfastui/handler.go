@@ -44,7 +44,7 @@ const policy = "default-src 'none'; style-src 'self'; script-src 'self'; connect
 // are known to wait.
 //
 // While a browser shows the page, the handler scans for locks for at most a tenth of the time, for each filter in use.
-// But it repeats a scan at the next update if Redis was unavailable.
+// But it repeats a scan that an outage has spoiled at the next update, and then scans for up to a third of the time.
 // A scan stops after 3 s or 20,000 names, and a second scan with the same limits then looks only for jobs. The page
 // says if either has stopped early. It still shows up to 20 names for which the reports suggest a problem.
 func Handler(client *holdfast.Client) http.Handler {

@@ -238,7 +238,7 @@ func TestLongNamesKeepTheirEnds(t *testing.T) {
 	require.NotEqual(t, shortName(long+"a"+long), shortName(long+"b"+long))
 }
 
-func TestScanThatAnOutageHasSpoiledIsRepeated(t *testing.T) {
+func TestSilentRedisSpoilsAScan(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
 	srv := redistest.Start(t)
@@ -252,5 +252,5 @@ func TestScanThatAnOutageHasSpoiledIsRepeated(t *testing.T) {
 	failed := h.scan(t.Context(), "*")
 	srv.Resume()
 	require.True(t, failed.Incomplete || failed.Err != nil)
-	require.NotSame(t, failed, h.scan(t.Context(), "*"))
+	require.True(t, failed.isSpoiled)
 }

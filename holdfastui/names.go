@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/holdfast-go/holdfast"
 )
@@ -30,19 +31,21 @@ func deadlockLines(d holdfast.Deadlock) []string {
 }
 
 // withFullNames returns a copy of all in which the waits have their full names. Reports abbreviate a long name, and omit its end.
-// It looks up at most maxSuspects names, and leaves those that it doesn't find.
+// It leaves the names that the scan of all names doesn't have.
 func (h *handler) withFullNames(ctx context.Context, all holdfast.Waits) holdfast.Waits {
-	full := make(map[string]string)
+	fullNames := sync.OnceValue(func() map[string]string {
+		full := make(map[string]string)
+		for _, info := range h.scan(ctx, "*").Locks {
+			full[abbreviate(info.Name)] = info.Name
+		}
+		return full
+	})
 	restore := func(waits []holdfast.SlowWait) []holdfast.SlowWait {
 		waits = slices.Clone(waits)
 		for i, w := range waits {
-			if _, isKnown := full[w.Name]; !isKnown && len(full) < maxSuspects && abbreviation.MatchString(w.Name) {
-				full[w.Name] = w.Name
-				if info, err := h.find(ctx, w.Name); err == nil { // otherwise the table of names has the error
-					full[w.Name] = info.Name
-				}
+			if abbreviation.MatchString(w.Name) {
+				waits[i].Name = cmp.Or(fullNames()[w.Name], w.Name)
 			}
-			waits[i].Name = cmp.Or(full[w.Name], w.Name)
 		}
 		return waits
 	}

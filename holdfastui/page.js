@@ -26,7 +26,9 @@ function show(fresh) {
 async function update() {
   const offline = document.getElementById("offline"), paused = document.getElementById("paused");
   try {
-    if (!document.hidden) {
+    if (document.hidden) {
+      paused.hidden = !offline.hidden;
+    } else {
       const response = await fetch(location.href, { signal: AbortSignal.timeout(10000) });
       const fresh = new DOMParser().parseFromString(await response.text(), "text/html").querySelector("main");
       offline.hidden = fresh !== null && !response.redirected; // otherwise a login or a proxy has answered

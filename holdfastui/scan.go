@@ -43,10 +43,10 @@ func (h *handler) scan(ctx context.Context, pattern string) *scan {
 	})
 }
 
-// scanFor returns a recent search for a filter. A pattern with [ or \ doesn't match its own text, so that takes a second search.
+// scanFor returns a recent search for a filter. With ?, [ or \ a pattern may be meant as a part of a name, which takes a second search.
 func (h *handler) scanFor(ctx context.Context, filter string) *scan {
 	s := h.scan(ctx, patternOf(filter))
-	if !isGlob(filter) || !strings.ContainsAny(filter, `[\`) {
+	if !isGlob(filter) || !strings.ContainsAny(filter, `?[\`) {
 		return s
 	}
 	text := h.scan(ctx, "*"+literal(filter)+"*")
