@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"unsafe"
 
 	"golang.org/x/sys/windows"
@@ -47,6 +48,7 @@ func (j jobObject) assign(process *os.Process) (err error) {
 func (j jobObject) setLimits(flags uint32) error {
 	var limits windows.JOBOBJECT_EXTENDED_LIMIT_INFORMATION
 	limits.BasicLimitInformation.LimitFlags = flags | windows.JOB_OBJECT_LIMIT_BREAKAWAY_OK
+	defer pin(&limits)()
 	_, err := windows.SetInformationJobObject(j.handle, windows.JobObjectExtendedLimitInformation, uintptr(unsafe.Pointer(&limits)), uint32(unsafe.Sizeof(limits)))
 	return err
 }
@@ -64,6 +66,7 @@ func (j jobObject) isActive() bool {
 		activeProcesses uint32
 		_               uint32
 	}
+	defer pin(&accounting)()
 	return j.handle != 0 && windows.QueryInformationJobObject(j.handle, windows.JobObjectBasicAccountingInformation,
 		uintptr(unsafe.Pointer(&accounting)), uint32(unsafe.Sizeof(accounting)), nil) == nil && accounting.activeProcesses > 0
 }
@@ -74,4 +77,11 @@ func (j jobObject) release() error {
 		return fmt.Errorf("the command's background processes may have been killed: %w", err)
 	}
 	return nil
+}
+
+// pin keeps a value in place while package windows has its address as a number.
+func pin[T any](value *T) (unpin func()) {
+	var pinner runtime.Pinner
+	pinner.Pin(value)
+	return pinner.Unpin
 }

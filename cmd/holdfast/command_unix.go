@@ -19,7 +19,7 @@ var caughtSignals = []os.Signal{
 const canTerminate, killVerb = true, "sending SIGKILL to"
 
 // jobObject exists only on Windows.
-type jobObject struct{}
+type jobObject struct{} //nolint:unused // command has such a field
 
 // attributes puts the command in its own process group if group is set.
 // On Linux it also makes the command die with this process.

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"syscall"
+
+	"golang.org/x/sys/windows"
 )
 
 // caughtSignals cancel a wait. They can't be forwarded here, but the console also sends them to the command.
@@ -52,7 +54,10 @@ func (c *command) hasMembers() bool { return c.job.isActive() }
 
 func isTerminating(os.Signal) bool { return true }
 
-func (c *command) isFromTerminal(s os.Signal) bool { return s == os.Interrupt }
+// isFromTerminal reports whether Ctrl-C has ended the command. It can die before this process gets its own Ctrl-C.
+func (c *command) isFromTerminal(os.Signal) bool {
+	return windows.NTStatus(c.cmd.ProcessState.ExitCode()) == windows.STATUS_CONTROL_C_EXIT
+}
 
 // terminalLoan does nothing, because every process of a console may read from it.
 type terminalLoan struct{}

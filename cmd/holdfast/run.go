@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/slip"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
@@ -32,7 +31,7 @@ type runCmd struct {
 	Quiet           bool           `short:"q" help:"If the lock is held or reserved, print nothing and exit with 0. Errors are still reported."`
 	Lease           *time.Duration `placeholder:"D" xor:"lease" help:"Use a fixed lease of D, without renewal. COMMAND is terminated if it is still running when the lease expires."`
 	Watchdog        *time.Duration `placeholder:"D" xor:"lease" help:"Use a lease of D, renewed every D/3 while COMMAND runs. If this machine dies, the lock expires within D. Default: 45s."`
-	Grace           time.Duration  `default:"10s" placeholder:"D" help:"Time that the processes of COMMAND get to exit before SIGKILL. If renewals fail, it begins before the lease ends, by at most a third of the lease. After any other loss, another process may hold the lock during this time. 0s kills immediately. Default: ${default}."`
+	Grace           time.Duration  `default:"10s" placeholder:"D" help:"Time that the processes of COMMAND get to exit before SIGKILL. If renewals fail on Unix, it begins before the lease ends, by at most a third of the lease. After any other loss, another process may hold the lock during this time. 0s kills immediately. Default: ${default}."`
 	WithoutReplicas bool           `help:"Wait for no replica. A failover can then give the lock to a second holder. Default: wait for every replica that keeps up."`
 	Name            string         `arg:"" type:"name" help:"Name of the lock."`
 	Command         []string       `arg:"" passthrough:"partial" help:"Command and its arguments, preferably after --."`
@@ -113,9 +112,6 @@ func (c *runCmd) prepare(p *program) (*exec.Cmd, error) {
 		return nil, usage("--at-most %v: must be at least 1ms (see holdfast run --help)", c.AtMost)
 	case c.Grace < 0:
 		return nil, usage("--grace %v: must not be negative (see holdfast run --help)", c.Grace)
-	case slip.PrefixCause(p.prefix) != "":
-		return nil, usage("the prefix %q has %s, so processes with the clean prefix would lock another key; correct it. "+
-			"If running processes have this prefix, stop them first, or move it into NAME", p.prefix, slip.PrefixCause(p.prefix))
 	case p.redisURL() == "":
 		return nil, errNoURL
 	}
@@ -133,11 +129,15 @@ func (c *runCmd) open(p *program) (*holdfast.Client, error) {
 		opts = append(opts, holdfast.WithoutReplicas())
 	}
 	if p.verbose {
-		return p.open(opts...)
+		opts = append(opts, holdfast.WithLogger(p.logger()))
+	} else { // a client without a logger reports a slow wait only after 10 s, so a brief failover prints nothing
+		slog.SetDefault(p.logger())
 	}
-	// A client without a logger reports a slow wait only after 10 s, so a brief failover prints nothing.
-	slog.SetDefault(p.logger())
-	return holdfast.Open(p.redisURL(), append(opts, p.withPrefix())...)
+	client, err := holdfast.Open(p.redisURL(), append(opts, holdfast.WithPrefix(p.prefix))...)
+	if text, isAboutPrefix := strings.CutSuffix(fmt.Sprint(err), "keep it with WithNameMapper"); isAboutPrefix {
+		return nil, usage("%smove it into NAME", strings.Replace(text, "WithPrefix", "--prefix", 1))
+	}
+	return client, err
 }
 
 func (c *runCmd) renewedLease() time.Duration {

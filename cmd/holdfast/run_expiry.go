@@ -5,14 +5,17 @@ import (
 	"fmt"
 	"sync"
 	"time"
-
-	"github.com/holdfast-go/holdfast/internal/hold"
-	"github.com/holdfast-go/holdfast/internal/task"
 )
+
+// leased is what untilNearExpiry needs of a *holdfast.Hold.
+type leased interface {
+	Context() context.Context
+	ExpiresAt() time.Time
+}
 
 // untilNearExpiry returns the context of a renewed hold, but also cancels it when only lead is left of the lease. A job that
 // ignores SIGTERM is then gone before the next holder starts. The caller must call stop.
-func untilNearExpiry(h hold.Held, lead time.Duration) (_ context.Context, stop func()) {
+func untilNearExpiry(h leased, lead time.Duration) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(h.Context())
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
@@ -21,7 +24,9 @@ func untilNearExpiry(h hold.Held, lead time.Duration) (_ context.Context, stop f
 				cancel(fmt.Errorf("the lock will be lost in %v, because Redis confirms no renewal", left.Round(time.Second/10)))
 				return
 			}
-			if !task.Sleep(time.Until(expiry)-lead, ctx.Done()) {
+			select {
+			case <-time.After(time.Until(expiry) - lead):
+			case <-ctx.Done():
 				return
 			}
 		}

@@ -89,7 +89,7 @@ func (s *supervisor) forward(sig os.Signal) {
 // stop ends a job that has lost its lock or reached its maximum hold time.
 func (s *supervisor) stop(cause error) {
 	switch {
-	case s.state >= jobInGrace:
+	case s.state >= jobInGrace && canTerminate:
 		s.warn(fmt.Sprintf("%v; the command's remaining processes are already being stopped", cause))
 	case s.grace == 0, !canTerminate:
 		s.warn(fmt.Sprintf("%v; %s the command", cause, killVerb))

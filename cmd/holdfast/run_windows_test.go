@@ -25,7 +25,7 @@ type batchRun struct {
 }
 
 // startBatch returns when the worker runs. launcher precedes the worker's command line. If it isn't empty, the batch file then
-// waits for a line of stdin.
+// reads its exit code from stdin.
 func startBatch(t *testing.T, launcher string, flags ...string) (r *batchRun, stdin io.WriteCloser) {
 	server, err := holdfasttest.Start()
 	require.NoError(t, err)
@@ -40,7 +40,7 @@ func startBatch(t *testing.T, launcher string, flags ...string) (r *batchRun, st
 	t.Cleanup(func() { require.NoError(t, os.Remove(batch)) })
 	script := "@echo off\r\n" + launcher + `"` + self + `" run gate --quiet --wait forever -- cmd /c echo survived 2>&1` + "\r\n"
 	if launcher != "" {
-		script += "set /p line=\r\nexit 0\r\n"
+		script += "set /p code=\r\nexit %code%\r\n"
 	}
 	require.NoError(t, os.WriteFile(batch, []byte(script), 0o600))
 
@@ -89,9 +89,18 @@ func TestWindowsKilledHoldfastTakesItsJobAlong(t *testing.T) {
 
 func TestWindowsNormalExitLeavesBackgroundProcesses(t *testing.T) {
 	r, stdin := startBatch(t, `start "" /b `)
-	_, err := io.WriteString(stdin, "go\r\n")
+	_, err := io.WriteString(stdin, "0\r\n")
 	require.NoError(t, err)
 	code, output := r.finish()
 	require.Zero(t, code, output)
 	require.Contains(t, output, "survived")
+}
+
+func TestWindowsCommandThatCtrlCHasEndedLeavesItsJobOnlyTheGrace(t *testing.T) {
+	r, stdin := startBatch(t, `start "" /b `, "--grace", "10ms")
+	_, err := io.WriteString(stdin, "-1073741510\r\n") // STATUS_CONTROL_C_EXIT
+	require.NoError(t, err)
+	_, output := r.finish()
+	require.Contains(t, output, "did not exit within 10ms; killing the job")
+	require.NotContains(t, output, "survived")
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/slip"
 )
 
 // session is the client of one command, and a context that a signal cancels.
@@ -18,15 +17,13 @@ var errNoURL = usage("no Redis URL: pass --redis URL or set $%s, such as redis:/
 
 // open returns a client for the configured Redis and prefix.
 func (p *program) open(opts ...holdfast.Option) (*holdfast.Client, error) {
-	if cause := slip.PrefixCause(p.prefix); cause != "" {
-		p.warnf("the prefix %q has %s", p.prefix, cause)
+	// WithPrefix would refuse stray text, but an operator must be able to look at a service that has such a prefix.
+	mapper := holdfast.WithNameMapper(func(name string) string { return p.prefix + name })
+	client, err := holdfast.Open(p.redisURL(), append(opts, mapper, holdfast.WithLogger(p.logger()))...)
+	if err == nil {
+		client.Lock("any") // only names a lock, which logs the warning about such a prefix
 	}
-	return holdfast.Open(p.redisURL(), append(opts, p.withPrefix(), holdfast.WithLogger(p.logger()))...)
-}
-
-// withPrefix is WithPrefix, but accepts stray text too. An operator must be able to look at a service that has such a prefix.
-func (p *program) withPrefix() holdfast.Option {
-	return holdfast.WithNameMapper(func(name string) string { return p.prefix + name })
+	return client, err
 }
 
 // withClient opens a client for the configured Redis and calls f with it.
