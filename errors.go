@@ -57,8 +57,8 @@ var ErrUnavailable = errs.ErrUnavailable
 //   - After another change, such as TrySetPermits or RaiseToken, check with [Client.Inspect] before you repeat the call.
 //   - After a call on a quota, the quota may have been charged. A repeated Settle may charge twice, but never refunds
 //     twice.
-//   - If the error also matches [ErrDenied], a missing ACL permission stopped a script partway. Grant that permission
-//     first.
+//   - If the error also matches [ErrDenied], a missing ACL permission stopped a script partway. Grant that permission,
+//     and correct the state.
 var ErrUncertain = errs.ErrUncertain
 
 // ErrDenied means that the call was rejected, and that a retry won't help until the cause is gone. The error wraps the
@@ -81,8 +81,8 @@ var ErrDenied = errs.ErrDenied
 
 // ErrNotReplicated means that fewer replicas than [WithReplicas] requires acknowledged a write in time. See
 // [NotReplicatedError]. Without that option, a silent replica causes [ErrUnavailable].
-// Check connected_slaves in the primary's INFO replication, and redis-cli --latency from the replica's machine. If you
-// require fewer replicas instead, a failover can lose a lock.
+// Check connected_slaves in the primary's INFO replication, and redis-cli --latency from the replica's machine, and
+// repair the replica. If you require fewer replicas instead, a failover can lose a lock.
 //
 // An acquisition that fails with this error is undone. The exception is Allow on a quota or a rate limiter, whose
 // charge remains. The rate limiter's error also matches [ErrUncertain], because a failover could lose the charge. If

@@ -12,6 +12,7 @@ type innerRefusal struct {
 	status atomic.Int64 // of the latest refusal
 	// hasServed means that a copy of the request has passed every RateLimit, as the first item of a batch may.
 	hasServed atomic.Bool
+	running   atomic.Int64 // copies that a RateLimit has admitted, and that haven't returned
 }
 
 // innerRefusalKey is the context key of an innerRefusal. It is the request's Idempotency-Key, so another request that the
@@ -50,8 +51,10 @@ func serveUnlessRefused(status int, next http.Handler, w http.ResponseWriter, r 
 func (f *innerRefusal) serve(next http.Handler, w http.ResponseWriter, r *http.Request) {
 	var further innerRefusal
 	admitted := r.WithContext(context.WithValue(r.Context(), innerRefusalKeyOf(r), &further))
+	f.running.Add(1)
 	defer func() {
-		if status := further.status.Load(); status != 0 && !further.hasServed.Load() {
+		defer f.running.Add(-1)
+		if status := further.status.Load(); status != 0 && further.is(int(status)) {
 			f.status.Store(status)
 		} else {
 			f.hasServed.Store(true)
@@ -65,5 +68,5 @@ func (f *innerRefusal) serve(next http.Handler, w http.ResponseWriter, r *http.R
 
 // is reports whether a response is only the refusal.
 func (f *innerRefusal) is(status int) bool {
-	return f.status.Load() == int64(status) && !f.hasServed.Load()
+	return f.status.Load() == int64(status) && f.running.Load() == 0 && !f.hasServed.Load()
 }

@@ -259,7 +259,7 @@ func (l *composite) unlock(ctx context.Context, site hold.CallSite) error {
 	for g := range l.holds.unlockTargets(scope) {
 		if !g.ending.Load() && g.allMembersEnded() { // they were lost, or released individually
 			g.discard(ctx)
-		} else if lost := g.lostReentry(scope); lost != nil {
+		} else if lost := g.takeLostReentry(scope); lost != nil {
 			return lost.Unlock(ctx)
 		} else if err = g.claimEnd(); err == nil {
 			return g.release(ctx)

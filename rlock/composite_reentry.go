@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/owner"
 )
 
@@ -19,23 +20,31 @@ func (g *compositeHold) addReentry(inner *compositeHold) {
 	g.reentries = append(remaining, inner)
 }
 
-// lostReentry returns the latest and innermost lost re-entry of g that an Unlock in scope would have released, or nil.
-func (g *compositeHold) lostReentry(scope *owner.Scope) *compositeHold {
+// takeLostReentry returns the latest and innermost lost re-entry of g that an Unlock in scope would have released, or nil.
+// No other call gets the same one.
+func (g *compositeHold) takeLostReentry(scope *owner.Scope) *compositeHold {
 	g.mu.Lock()
 	reentries := g.reentries
 	g.mu.Unlock()
 	for _, h := range slices.Backward(reentries) {
-		if h.isUnlocked.Load() || !errors.Is(h.EndedError(), errs.ErrLost) {
+		if h.isUnlocked.Load() || !errors.Is(h.EndedError(), errs.ErrLost) || slices.ContainsFunc(h.snapshot(), isUnlockedLoss) {
 			continue
 		}
-		if inner := h.lostReentry(scope); inner != nil {
+		if inner := h.takeLostReentry(scope); inner != nil {
 			return inner
 		}
-		if owner.ScopeOf(h.parentCtx).Within(scope) || withoutOwner(scope).Within(owner.ScopeOf(h.InnerContext())) {
+		isMeant := owner.ScopeOf(h.parentCtx).Within(scope) || withoutOwner(scope).Within(owner.ScopeOf(h.InnerContext()))
+		if isMeant && !h.isUnlocked.Swap(true) {
 			return h
 		}
 	}
 	return nil
+}
+
+// isUnlockedLoss reports whether a member was lost and has been unlocked, as through another MultiLock or QuorumLock.
+func isUnlockedLoss(member *Hold) bool {
+	h, ok := member.state().(*lock.Hold)
+	return ok && h.IsUnlockedLoss()
 }
 
 // withoutOwner returns the enclosing holds of scope. An explicit owner would hide the innermost one from Scope.Within.

@@ -154,16 +154,15 @@ func (s *holdSet) outerOf(g *compositeHold) *compositeHold {
 	isHeld := func(outer *compositeHold) bool {
 		return outer != g && !outer.ending.Load() && !outer.ExpiresAt().IsZero()
 	}
-	for outer := range s.search(s.enclosingLocked, scope) {
-		if isHeld(outer) {
-			return outer
+	if scope.Owner != nil { // first, because an owner re-enters its own latest hold
+		for outer := range s.search(s.nestedInLocked, scope) {
+			if scope.Owner.Same(owner.From(outer.parentCtx)) && isHeld(outer) {
+				return outer
+			}
 		}
 	}
-	if scope.Owner == nil {
-		return nil
-	}
-	for outer := range s.search(s.nestedInLocked, scope) {
-		if scope.Owner.Same(owner.From(outer.parentCtx)) && isHeld(outer) {
+	for outer := range s.search(s.enclosingLocked, scope) {
+		if isHeld(outer) {
 			return outer
 		}
 	}

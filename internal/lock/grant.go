@@ -2,6 +2,7 @@ package lock
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -42,8 +43,9 @@ type grant struct {
 	majority   *hold.Majority  // nil unless it is a member of a quorum
 	role       hold.Role
 
-	ended atomic.Bool                // mirrors grantEnded for readers without the mutex
-	limit atomic.Pointer[grantLimit] // nil unless it is live and has one; set under the mutex
+	ended          atomic.Bool                // mirrors grantEnded for readers without the mutex
+	isUnlockedLoss atomic.Bool                // it was lost, and its caller has unlocked it
+	limit          atomic.Pointer[grantLimit] // nil unless it is live and has one; set under the mutex
 
 	// Guarded by the entry's mutex.
 	state         grantState
@@ -217,6 +219,7 @@ func (e *entry) recordUnlockLocked(scope *owner.Scope) {
 // unlockEndedLocked records that the caller of an ended grant has unlocked it, and so knows of any loss.
 func (e *entry) unlockEndedLocked(g *grant) {
 	g.forgetLostReentry()
+	g.isUnlockedLoss.Store(!errors.Is(g.cause, errs.ErrReleased))
 	e.table.losses.remove(g.loss)
 	e.recordUnlockLocked(&g.scope)
 }

@@ -176,6 +176,9 @@ func (h *Hold) Unlock(ctx context.Context) error {
 	return h.grant.entry.release(cmp.Or(ctx, context.Background()), h.grant)
 }
 
+// IsUnlockedLoss reports whether the hold was lost, and its caller has unlocked it since.
+func (h *Hold) IsUnlockedLoss() bool { return h.grant.isUnlockedLoss.Load() }
+
 // isCanceled reports whether ctx has ended. Never call it under the mutex: Err of a hold's context takes it.
 func isCanceled(ctx context.Context) bool { return ctx.Err() != nil }
 

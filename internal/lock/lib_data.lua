@@ -18,6 +18,7 @@ local function spare_data(lock, fields, lease, reserved)
   local has_data, has_holder, count = false, false, 0
   for _, field in ipairs(fields) do
     has_holder = has_holder or string.find(field, ':%-?%d+$') or string.find(field, ':write$') or string.find(field, '^done%.')
+      or string.find(field, '^[^:]*%-' .. string.rep('%x', 12) .. ':') -- a UUID, as in a handle of format 1
     if field ~= 'mode' then
       count = count + 1
       has_data = has_data or count > 1 or not string.find(field, ':', 1, true)
@@ -25,7 +26,7 @@ local function spare_data(lock, fields, lease, reserved)
   end
   local ttl = redis.call('PTTL', lock)
   -- pcall: a user without ACL permission for PERSIST must still be able to unlock.
-  if has_data and not has_holder and ttl <= tonumber(lease) and redis.pcall('PERSIST', lock) == 1 then
+  if has_data and not has_holder and (ttl == -1 or ttl <= tonumber(lease) and redis.pcall('PERSIST', lock) == 1) then
     return true
   elseif ttl >= 0 and ttl < reserved then
     redis.call('PEXPIRE', lock, string.format('%.0f', reserved))

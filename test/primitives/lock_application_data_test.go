@@ -107,6 +107,7 @@ func TestKeyThatMayBeALockKeepsItsExpiry(t *testing.T) {
 			{"status", "paid", javaHolder + ":write", 1},
 			{"status", "paid", "done.app/1:o:1:write", 1},
 			{"status", "paid", "item:1", "book"},
+			{"status", "paid", "0b9c1f6e-58a3-4f0c-9a55-3d2f6a1c7e42:f5562899-1f32-4610-a4b8-76195b59990e", 1},
 			{"address:city", "Oslo"},
 			{"mode", "read", javaHolder, 1}, // Redisson's reader joins any hash that has no mode
 			{"mode", "read", javaHolder, 1, "status", "paid"},

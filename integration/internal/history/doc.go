@@ -61,7 +61,7 @@
 // after the promotion.
 //
 // Restarting a server with all its data (appendfsync always), pausing it, and migrating a slot lose nothing and open
-// no window. Fencing tokens restart at a data loss: they are compared among the grants that ended before it, and among
+// no window. Redisson's fencing tokens restart at a data loss, so tokens are compared among the grants that ended before it, and among
 // those that started after it. State without holders (plain permits, a latch's count, a limiter's grants) is not
 // checked from the start of a data loss on, for names that were in use.
 //

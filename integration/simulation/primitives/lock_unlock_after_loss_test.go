@@ -137,6 +137,19 @@ func (story lossStory) unlockHold(ctx context.Context, l holdfast.Locker, h *hol
 	return l.Unlock(ctx)
 }
 
+func TestLostReentryIsUnlockedOnceThroughAnyValueOfAMultiLock(t *testing.T) {
+	play(t, func(s scene) {
+		c, ctx := s.Connect(), holdfast.WithOwner(s.Ctx)
+		m := checkedKinds["multi"](c)
+		s.must(m.Lock(ctx))
+		s.must(m.Lock(ctx, holdfast.Lease(time.Second)))
+		time.Sleep(2 * time.Second)
+		require.ErrorIs(s, checkedKinds["multi"](c).Unlock(ctx), holdfast.ErrLost)
+		require.NoError(s, m.Unlock(ctx))
+		require.Empty(s, c.Holds())
+	})
+}
+
 func TestLossIsRememberedAmongManyOthers(t *testing.T) {
 	play(t, func(s scene) {
 		c := s.Connect()

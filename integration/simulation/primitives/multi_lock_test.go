@@ -217,6 +217,7 @@ func TestMultiMembersExpireTogether(t *testing.T) {
 			s.requireLost(n.inner)
 		},
 		"by the lock itself": func(s scene, n nested) {
+			require.ErrorIs(s, n.l.Unlock(n.outer.Context()), holdfast.ErrLost, "that is the re-entry")
 			require.NoError(s, n.l.Unlock(n.outer.Context()))
 			require.ErrorIs(s, context.Cause(n.outer.Context()), holdfast.ErrReleased)
 		},
