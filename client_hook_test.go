@@ -90,6 +90,15 @@ func TestHookThatChangesKeysIsRefused(t *testing.T) {
 	}
 }
 
+func TestHookOfAClusterClientThatChangesKeysIsRefusedBeforeTheFirstGrant(t *testing.T) {
+	t.Parallel()
+	rdb := redistest.StartCluster(t, 3).Client(t)
+	rdb.AddHook(keyHook{before: func(key string) any { return "app:" + key }})
+	_, err := clienttest.New(t, rdb).Lock("a").TryLock(t.Context())
+	require.ErrorIs(t, err, holdfast.ErrInvalid)
+	require.Zero(t, rdb.DBSize(t.Context()).Val())
+}
+
 func TestHookThatChangesOneKeyStopsAcquisitionsButNoRelease(t *testing.T) {
 	t.Parallel()
 	ctx, rdb := t.Context(), redistest.Start(t).Client(t)

@@ -31,7 +31,7 @@ type runCmd struct {
 	Quiet           bool           `short:"q" help:"If the lock is held or reserved, print nothing and exit with 0. Errors are still reported."`
 	Lease           *time.Duration `placeholder:"D" xor:"lease" help:"Use a fixed lease of D, without renewal. COMMAND is terminated if it is still running when the lease expires."`
 	Watchdog        *time.Duration `placeholder:"D" xor:"lease" help:"Use a lease of D, renewed every D/3 while COMMAND runs. If this machine dies, the lock expires within D. Default: 45s."`
-	Grace           time.Duration  `default:"10s" placeholder:"D" help:"Time that the processes of COMMAND get to exit before SIGKILL. If renewals fail on Unix, it begins before the lease ends, by at most a third of the lease. After any other loss, another process may hold the lock during this time. 0s kills immediately. Default: ${default}."`
+	Grace           time.Duration  `default:"10s" placeholder:"D" help:"Time that the processes of COMMAND get to exit before SIGKILL. If renewals fail on Unix, it begins before the lease ends, by at most a third of the lease. During any time beyond that, or after any other loss, another process may hold the lock. 0s kills immediately. Default: ${default}."`
 	WithoutReplicas bool           `help:"Wait for no replica. A failover can then give the lock to a second holder. Default: wait for every replica that keeps up."`
 	Name            string         `arg:"" type:"name" help:"Name of the lock."`
 	Command         []string       `arg:"" passthrough:"partial" help:"Command and its arguments, preferably after --."`

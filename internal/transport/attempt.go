@@ -38,6 +38,9 @@ func (t *Transport) once(ctx context.Context, c *script.Call) script.Reply {
 	if err != nil {
 		return script.Reply{SentAt: sentAt, Err: WrapError(err), MayBeKeySpecific: mayBeKeySpecific(err)}
 	}
+	if err := t.checkClusterHooks(ctx, c); err != nil {
+		return script.Reply{SentAt: sentAt, Err: err, IsRejected: IsChangedKey(err)}
+	}
 	got := t.runOnPrimary(ctx, c, text, false)
 	if isNoScript(got.err) {
 		got = t.runWithSource(ctx, c, text, &got)

@@ -1,9 +1,12 @@
 package transport
 
 import (
+	"context"
+	_ "embed"
 	"errors"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // A go-redis hook that prefixes keys is a common way to share a server. But it doesn't see the keys that scripts derive, the
@@ -59,5 +62,36 @@ func (t *Transport) noteChangedKey(key, sent string) error {
 		"give holdfast a client without the hook, and WithPrefix. That changes the auxiliary keys, so stop the old processes first",
 		errs.Quote(key), errs.Quote(sent))}
 	t.changedKey.CompareAndSwap(nil, &err)
+	return err
+}
+
+//go:embed hooks.lua
+var hooksSrc string
+
+var hooksScript = script.New("hooks.lua", hooksSrc)
+
+// checkClusterHooks sends one script through the hooks of the user's cluster client, before the first grant. A grant that may wait
+// for replicas bypasses them, so only its release would show that they change keys. Concurrent callers for a node share the script.
+func (t *Transport) checkClusterHooks(ctx context.Context, c *script.Call) error {
+	if t.cluster == nil || t.cfg.IsOwned || c.IsGrant == nil || t.hasCheckedHooks.Load() || t.cfg.Replicas.Mode == NoReplicas {
+		return nil
+	}
+	key := c.Keys[0]
+	_, err, _ := t.serverOf(key).firstProbe.Do("hooks", func() (any, error) {
+		ctx, cancel := t.sendContext(context.WithoutCancel(ctx))
+		defer cancel()
+		call := script.NewCall(hooksScript, []string{key}, "")
+		cmd := t.commandOf(ctx, &call, hooksScript.Text(false), true)
+		err := t.rdb.Process(ctx, cmd)
+		switch {
+		case cmd.refused() != nil:
+			return nil, cmd.refused()
+		case err == nil, IsReply(err), cmd.possibleRuns() > 0:
+			t.hasCheckedHooks.Store(true)
+			return nil, nil
+		}
+		t.cluster.ReloadState(ctx) // as after any other failure to connect
+		return nil, WrapError(mapConnectTimeout(err))
+	})
 	return err
 }

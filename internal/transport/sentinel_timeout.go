@@ -53,7 +53,7 @@ const sentinelCheckInterval = 10 * time.Second
 // timeout while connecting. It calls the client's dialer, which drops a sentinel that doesn't reply, and only then
 // chooses another. So that takes two calls.
 func (s *server) checkSentinelLocked(now time.Time, err error) {
-	if !errors.Is(err, errNoConnection) || now.Before(s.conns.sentinelCheckAt) || s.cfg.HasSentinelHook || !IsFailover(s.node) {
+	if !errors.Is(err, errNoConnection) || now.Before(s.conns.sentinelCheckAt) || s.cfg.IsOwned || !IsFailover(s.node) {
 		return
 	}
 	s.conns.sentinelCheckAt = now.Add(sentinelCheckInterval)

@@ -35,8 +35,8 @@ type Config struct {
 	OnQueued  func(calls int)
 	// CheckRole makes the transport ask whether the server is a replica. See role.go.
 	CheckRole bool
-	// HasSentinelHook means that a failover client is known to have SentinelTimeoutHook.
-	HasSentinelHook bool
+	// IsOwned means that Open has made the go-redis client. So it has no user's hook, and a failover client has SentinelTimeoutHook.
+	IsOwned bool
 	// Recovered is called at the first reply after a failure. disconnected reports that the failure may mean
 	// that commands now go to another server. It may be nil.
 	Recovered func(disconnected bool)
@@ -55,8 +55,9 @@ type Transport struct {
 	nodes         map[string]*server       // of a cluster, by address
 	importing     map[string]*redis.Client // see importingNode
 
-	inline     inlineState
-	changedKey atomic.Pointer[changedKeyError] // see ChangedKey
+	inline          inlineState
+	hasCheckedHooks atomic.Bool                     // see checkClusterHooks
+	changedKey      atomic.Pointer[changedKeyError] // see ChangedKey
 	health
 	evidence
 	clusterState
