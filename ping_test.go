@@ -354,8 +354,9 @@ func testRefusedSubscription(t *testing.T, given ...string) {
 	sentinel := redistest.StartSentinel(t)
 	admin := sentinel.Server().Client(t)
 	require.NoError(t, admin.ACLSetUser(t.Context(), "watcher", append(given, "on", ">pa55word", "+sentinel")...).Err())
-	url := fmt.Sprintf("redis+sentinel://%s,127.0.0.1:%d?master=%s&sentinel_username=watcher&sentinel_password=pa55word",
-		sentinel.SentinelAddr(), redistest.ReservePort(t), sentinel.MasterName())
+	down := fmt.Sprint("127.0.0.1:", redistest.ReservePort(t))
+	url := fmt.Sprintf("redis+sentinel://%s,%s?master=%s&sentinel_username=watcher&sentinel_password=pa55word",
+		sentinel.SentinelAddr(), down, sentinel.MasterName())
 	waiting, client := clienttest.Open(t, url), clienttest.Open(t, url, holdfast.WithoutReplicas())
 	require.Equal(t, holdfast.CheckFailed, diagnose(t, waiting)["rights"].Status, "it waits for no replica")
 	sentinel.Master().StartReplica(t)
@@ -370,7 +371,10 @@ func testRefusedSubscription(t *testing.T, given ...string) {
 	rules := regexp.MustCompile(`ACL SETUSER watcher ([^,]*),`).FindStringSubmatch(check.Advice)
 	require.NotNil(t, rules, check.Advice)
 	require.NoError(t, admin.ACLSetUser(t.Context(), "watcher", strings.Fields(rules[1])...).Err())
-	require.Equal(t, holdfast.CheckOK, diagnose(t, client)["rights"].Status, "the sentinel that is down is no failure")
+	checks := diagnose(t, client)
+	require.Equal(t, holdfast.CheckOK, checks["rights"].Status)
+	require.Equal(t, holdfast.CheckWarning, checks["topology"].Status, "the sentinel that is down is no failure")
+	require.Contains(t, checks["topology"].Detail, down)
 }
 
 func TestPingSaysToOmitWithReplicasWithoutWAIT(t *testing.T) {

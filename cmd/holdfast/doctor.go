@@ -26,7 +26,7 @@ func (doctorCmd) Help() string {
 
 A check is ok, skipped (it could not be made), a warning (locks work, with a risk) or failed (locks won't work). --json prints {"ok": true, "checks": [...]}, where each check has a name, a status, a detail and, if there is any, advice.
 
-Exit codes: 0 if locks will work, even with warnings; 64 for a usage error; 69 if Redis did not reply, is a replica, has a slot without a primary or rejects writes; 77 if ` + deniedHelp + `; 1 for any other failed check. With --strict a warning gives 1 too, although "ok" stays true. A skipped check never does.
+Exit codes: 0 if locks will work, even with warnings; 64 for a usage error; 69 if Redis or its replica did not reply, or Redis is a replica, has a slot without a primary or rejects writes; 77 if ` + deniedHelp + `; 1 for any other failed check. With --strict a warning gives 1 too, although "ok" stays true. A skipped check never does.
 
 Examples:
 

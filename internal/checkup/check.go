@@ -96,7 +96,7 @@ func (c *Check) addWarning(warning Check) {
 // maxDetails is how many different details of a cluster's primaries one check lists.
 const maxDetails = 3
 
-// merge returns one result per check: the worst, with the details of the others that are as bad.
+// merge returns one result per check: the worst, with the details and the advice of the others that are as bad.
 func merge(found []Check) []Check {
 	merged := make([]Check, len(names))
 	for i, name := range names {
@@ -109,6 +109,9 @@ func merge(found []Check) []Check {
 				worst, details = check, []string{check.Detail}
 			case check.Status == worst.Status && !slices.Contains(details, check.Detail):
 				details = append(details, check.Detail)
+				if len(details) <= maxDetails && !strings.Contains(worst.Advice, check.Advice) {
+					worst.Advice = strings.TrimPrefix(worst.Advice+"; "+check.Advice, "; ")
+				}
 			}
 		}
 		if more := len(details) - maxDetails; more > 0 {

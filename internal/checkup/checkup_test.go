@@ -52,6 +52,8 @@ func TestMergeKeepsTheWorstResult(t *testing.T) {
 	merged := merge(found)
 	require.Equal(t, Skipped, merged[0].Status)
 	require.Equal(t, advised(TLS, "a; b; c; and 2 more", "fix it"), merged[1])
+	merged = merge([]Check{advised(TLS, "a", "fix a"), advised(TLS, "b", "fix b")})
+	require.Equal(t, advised(TLS, "a; b", "fix a; fix b"), merged[1])
 }
 
 func TestSlowRoundTripIsAWarning(t *testing.T) {

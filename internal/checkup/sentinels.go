@@ -48,7 +48,7 @@ func (c checkup) checkSentinels(ctx context.Context, key string) []Check {
 		answers[i].options = c.sentinels.Options(all[i])
 		return sentinel.Close()
 	})
-	return slices.Concat(checkAgreement(answers), c.checkSubscriptions(answers, key), checkViews(answers), checkPeers(answers))
+	return slices.Concat(checkAgreement(answers), c.checkSubscriptions(answers, key), checkViews(answers), checkPeers(answers), checkAnswers(answers))
 }
 
 func (c checkup) askSentinel(ctx context.Context, sentinel *redis.SentinelClient) (answer sentinelAnswer) {
@@ -146,6 +146,15 @@ func checkPeers(all []sentinelAnswer) []Check {
 	return []Check{advised(Replicas,
 		fmt.Sprintf("the sentinel %s can't reach the sentinels %q, so a further failure may leave no majority, and stop all grants", addrs, first.downPeers),
 		"start those sentinels; if they are gone for good, run SENTINEL RESET on each of the others, 30 s apart")}
+}
+
+// checkAnswers warns if an address of the URL names no primary. The other sentinels don't know one that has never started.
+func checkAnswers(all []sentinelAnswer) []Check {
+	addrs, _ := refusing(all, func(a sentinelAnswer) bool { return a.primary == "" })
+	if addrs == "" {
+		return nil
+	}
+	return []Check{advised(Topology, "the sentinel "+addrs+" is down, or names no primary", "repair that sentinel, or remove it from the URL")}
 }
 
 // checkAgreement fails if the sentinels name different primaries. A client believes the first sentinel that answers, so the

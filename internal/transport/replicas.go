@@ -223,7 +223,7 @@ func (r *replication) grantError() error {
 		rule.OnAcknowledged(r.acks, r.sentAt)
 	}
 	if need := max(r.need, rule.Need()); r.acks < need {
-		return fmt.Errorf("%w: %d of %d have acknowledged the write; if one has failed, it is given up within seconds, unless the primary is cut off",
+		return fmt.Errorf("%w: %d of %d have acknowledged the write; if one has failed, it is given up within seconds, unless the primary is cut off, or most sentinels or primaries are down",
 			script.ErrSilentReplica, r.acks, need)
 	}
 	return nil
@@ -236,7 +236,7 @@ func (s *server) replicaErr() error {
 		return nil
 	}
 	if s.rule.Status().IsSilent {
-		return fmt.Errorf("%w: it is given up within seconds, unless the primary is cut off", script.ErrSilentReplica)
+		return fmt.Errorf("%w: it is given up within seconds, unless the primary is cut off, or most sentinels or primaries are down", script.ErrSilentReplica)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -52,7 +52,11 @@ type server struct {
 func newServer(cfg *Config, node, client redis.UniversalClient) *server {
 	s := &server{cfg: cfg, node: node, client: client, conns: conns{pools: poolsOf(node)}}
 	s.batches.size = s.maxBatchSize()
-	gate := throttle.Config{Rate: cfg.ShedAbove, Closed: cfg.Tasks.Done(), Log: cfg.Log.With("server", s.conns.addr), OnQueued: cfg.OnQueued}
+	name := s.conns.addr
+	if cfg.Sentinels != nil { // go-redis has the same placeholder for every failover client
+		name = cfg.Sentinels.Master
+	}
+	gate := throttle.Config{Rate: cfg.ShedAbove, Closed: cfg.Tasks.Done(), Log: cfg.Log.With("server", name), OnQueued: cfg.OnQueued}
 	s.gates = append(s.gates, throttle.New(gate))
 	if cfg.Replicas.Mode != NoReplicas {
 		s.gates = append(s.gates, throttle.New(gate))
