@@ -114,8 +114,8 @@ func (h *handler) overview(ctx context.Context, filter string, pageNumber int) p
 	if p.Err != nil {
 		return p
 	}
-	p.List = h.list(ctx, p.Filter, pageNumber, p.Waits)
 	p.Waits = h.withFullNames(ctx, p.Waits)
+	p.List = h.list(ctx, p.Filter, pageNumber, p.Waits)
 	if p.List.Total == 0 {
 		p.Hint = h.hint(ctx, p.Filter)
 	} else if len(p.Waits.Waits)+len(p.Waits.Holds) == 0 { // the names may be those of clients with a longer prefix

@@ -143,6 +143,9 @@ func (h *handler) list(ctx context.Context, filter string, page int, all holdfas
 // addSuspects inspects the names that may have a problem, so that the page doesn't depend on the scan for them.
 func (h *handler) addSuspects(ctx context.Context, l *list, byKey map[string]row, filter string, all holdfast.Waits) {
 	for _, name := range suspects(all, byKey) {
+		if abbreviation.MatchString(name) { // the scan lacks it, and a search for each would delay the page without a bound
+			continue
+		}
 		info, err := h.find(ctx, name)
 		if errors.Is(err, errNotFound) {
 			continue
