@@ -86,8 +86,10 @@ func (t *Transport) checkClusterHooks(ctx context.Context, c *script.Call) error
 		switch {
 		case cmd.refused() != nil:
 			return nil, cmd.refused()
-		case err == nil, IsReply(err), cmd.possibleRuns() > 0:
+		case err == nil, cmd.possibleRuns() > 0:
 			t.hasCheckedHooks.Store(true)
+			return nil, nil
+		case IsReply(err): // maybe to the handshake, so the next grant checks again. This one gets its own reply
 			return nil, nil
 		}
 		t.cluster.ReloadState(ctx) // as after any other failure to connect
