@@ -68,7 +68,12 @@ func (s dataScene) requireSpared(want map[string]string) {
 func TestReleaseSparesTheApplicationsFields(t *testing.T) {
 	eachKindWithData(t, func(s dataScene) {
 		for _, opts := range [][]rlock.Option{nil, {holdfast.Lease(2 * time.Hour)}, {holdfast.AtLeast(3 * time.Hour)}} {
-			for _, want := range []map[string]string{{"status": "paid"}, {"total": "3", "address:city": "Oslo"}, {"count:apples": "1", "count:pears": "2"}} {
+			for _, want := range []map[string]string{
+				{"status": "paid"},
+				{"total": "3", "address:city": "Oslo"},
+				{"count:apples": "1", "count:pears": "2"},
+				{"sku-012345678905:qty": "2", "f5562899-1f32-4610-a4b8-76195b59990e:qty": "1"},
+			} {
 				var fields []any
 				for _, name := range slices.Sorted(maps.Keys(want)) {
 					fields = append(fields, name, want[name])
