@@ -28,8 +28,9 @@ type compositeHold struct {
 	round         *round                    // the round that won it; nil for a multi lock
 
 	ctxOnce sync.Once
-	ctx     context.Context // the hold's context
-	place   holdPlace       // in composite.holds
+	ctx     context.Context               // the hold's context
+	place   holdPlace                     // in composite.holds
+	outer   atomic.Pointer[compositeHold] // the hold that has it among its reentries, if any
 
 	isWatched        atomic.Bool // it has a fixed lease, and its context was requested
 	ending           atomic.Bool // a caller has begun to release or detach it
@@ -233,6 +234,7 @@ func (g *compositeHold) release(ctx context.Context) error {
 
 // endMembers calls end for all members concurrently, and finishes the hold.
 func (g *compositeHold) endMembers(ctx context.Context, end func(*Hold, context.Context) error) error {
+	g.passReentries()
 	if g.round != nil {
 		g.round.close()
 	}

@@ -1,6 +1,7 @@
 package rlock
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -18,6 +19,27 @@ func (g *compositeHold) addReentry(inner *compositeHold) {
 	defer g.mu.Unlock()
 	remaining := slices.DeleteFunc(slices.Clone(g.reentries), func(h *compositeHold) bool { return h.isUnlocked.Load() })
 	g.reentries = append(remaining, inner)
+	inner.outer.Store(g)
+}
+
+// passReentries passes what g remembers to the hold around it, because g is ending.
+func (g *compositeHold) passReentries() {
+	g.mu.Lock()
+	reentries := g.reentries
+	g.reentries = nil
+	g.mu.Unlock()
+	if len(reentries) == 0 {
+		return
+	}
+	outer := cmp.Or(g.outer.Load(), g.composite.holds.outerOf(g))
+	for _, h := range reentries {
+		if h.outer.Store(nil); outer != nil {
+			outer.addReentry(h)
+		}
+	}
+	if outer != nil && outer.ending.Load() { // it may have passed on its own already
+		outer.passReentries()
+	}
 }
 
 // takeLostReentry returns the latest and innermost lost re-entry of g that an Unlock in scope would have released, or nil.
@@ -27,7 +49,7 @@ func (g *compositeHold) takeLostReentry(scope *owner.Scope) *compositeHold {
 	reentries := g.reentries
 	g.mu.Unlock()
 	for _, h := range slices.Backward(reentries) {
-		if h.isUnlocked.Load() || !errors.Is(h.EndedError(), errs.ErrLost) || slices.ContainsFunc(h.snapshot(), isUnlockedLoss) {
+		if h.isUnlocked.Load() || !errors.Is(h.EndedError(), errs.ErrLost) || h.isUnlockedLoss() {
 			continue
 		}
 		if inner := h.takeLostReentry(scope); inner != nil {
@@ -41,10 +63,21 @@ func (g *compositeHold) takeLostReentry(scope *owner.Scope) *compositeHold {
 	return nil
 }
 
-// isUnlockedLoss reports whether a member was lost and has been unlocked, as through another MultiLock or QuorumLock.
-func isUnlockedLoss(member *Hold) bool {
-	h, ok := member.state().(*lock.Hold)
-	return ok && h.IsUnlockedLoss()
+// isUnlockedLoss reports whether all lost members of g have been unlocked, as through another MultiLock or QuorumLock.
+// One is not enough, because discard may unlock a member just as it expires.
+func (g *compositeHold) isUnlockedLoss() bool {
+	return !slices.ContainsFunc(g.snapshot(), func(member *Hold) bool {
+		if !errors.Is(member.state().EndedError(), errs.ErrLost) {
+			return false
+		}
+		switch h := member.state().(type) {
+		case *lock.Hold:
+			return !h.IsUnlockedLoss()
+		case *compositeHold:
+			return !h.isUnlocked.Load() && !h.isUnlockedLoss()
+		}
+		return true
+	})
 }
 
 // withoutOwner returns the enclosing holds of scope. An explicit owner would hide the innermost one from Scope.Within.

@@ -139,7 +139,7 @@ func (s *holdSet) removeLocked(g *compositeHold) {
 func (s *holdSet) unlockTargets(scope *owner.Scope) iter.Seq[*compositeHold] {
 	return func(yield func(*compositeHold) bool) {
 		for _, find := range []finder{s.nestedInLocked, s.enclosingLocked} {
-			for g := range s.search(find, scope) {
+			for g := range s.search(find, scope, ^uint64(0)) {
 				if !yield(g) {
 					return
 				}
@@ -148,20 +148,21 @@ func (s *holdSet) unlockTargets(scope *owner.Scope) iter.Seq[*compositeHold] {
 	}
 }
 
-// outerOf returns the hold that g has re-entered, or nil if there is none that is still held.
+// outerOf returns the hold that g has re-entered, or nil if there is none that is still held. It is older than g.
 func (s *holdSet) outerOf(g *compositeHold) *compositeHold {
 	scope := owner.ScopeOf(g.parentCtx)
-	isHeld := func(outer *compositeHold) bool {
-		return outer != g && !outer.ending.Load() && !outer.ExpiresAt().IsZero()
-	}
+	s.mu.Lock()
+	seq := g.place.seq
+	s.mu.Unlock()
+	isHeld := func(outer *compositeHold) bool { return !outer.ending.Load() && !outer.ExpiresAt().IsZero() }
 	if scope.Owner != nil { // first, because an owner re-enters its own latest hold
-		for outer := range s.search(s.nestedInLocked, scope) {
+		for outer := range s.search(s.nestedInLocked, scope, seq) {
 			if scope.Owner.Same(owner.From(outer.parentCtx)) && isHeld(outer) {
 				return outer
 			}
 		}
 	}
-	for outer := range s.search(s.enclosingLocked, scope) {
+	for outer := range s.search(s.enclosingLocked, scope, seq) {
 		if isHeld(outer) {
 			return outer
 		}
@@ -173,10 +174,10 @@ func (s *holdSet) outerOf(g *compositeHold) *compositeHold {
 // returns nil if there is none.
 type finder func(scope *owner.Scope, before uint64) *compositeHold
 
-// search yields all holds that find finds, newest first. It doesn't hold the mutex while the loop runs.
-func (s *holdSet) search(find finder, scope *owner.Scope) iter.Seq[*compositeHold] {
+// search yields all holds that find finds below a sequence number, newest first. It doesn't hold the mutex while the loop runs.
+func (s *holdSet) search(find finder, scope *owner.Scope, below uint64) iter.Seq[*compositeHold] {
 	return func(yield func(*compositeHold) bool) {
-		for before := ^uint64(0); ; {
+		for before := below; ; {
 			s.mu.Lock()
 			g := find(scope, before)
 			before = seqOf(g)

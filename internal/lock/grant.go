@@ -178,6 +178,7 @@ func (e *entry) endGrantLocked(g *grant, cause error) (previous grantState) {
 		return previous
 	}
 	e.grants.end(g)
+	g.passLostReentries()
 	g.cause = cause
 	g.lease.users[g.kind.Mode]--
 	delete(g.lease.extended, g)

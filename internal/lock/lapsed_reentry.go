@@ -10,10 +10,20 @@ import (
 // still call Unlock(ctx), and that must not release the outer hold. So the outer hold remembers it until then.
 // All methods here need the entry's mutex.
 
-// noteLostReentry passes a lapsed grant, and those that it remembers, to the nearest live hold around it.
+// noteLostReentry passes a lapsed grant to the nearest live hold around it.
 func (g *grant) noteLostReentry() {
 	if outer := g.parent.nearestLive(); outer != nil {
-		outer.lostReentries = append(append(outer.lostReentries, g), g.lostReentries...)
+		outer.lostReentries = append(outer.lostReentries, g)
+	}
+}
+
+// passLostReentries passes what a grant that has ended remembers to the nearest live hold around it.
+func (g *grant) passLostReentries() {
+	if len(g.lostReentries) == 0 {
+		return
+	}
+	if outer := g.parent.nearestLive(); outer != nil {
+		outer.lostReentries = append(outer.lostReentries, g.lostReentries...)
 	}
 	g.lostReentries = nil
 }

@@ -2,6 +2,7 @@ package primitives
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -138,16 +139,43 @@ func (story lossStory) unlockHold(ctx context.Context, l holdfast.Locker, h *hol
 }
 
 func TestLostReentryIsUnlockedOnceThroughAnyValueOfAMultiLock(t *testing.T) {
-	play(t, func(s scene) {
+	playEach(t, 1, map[string]func(*holdfast.Client) holdfast.Locker{
+		"of locks": checkedKinds["multi"],
+		"of multi locks": func(c *holdfast.Client) holdfast.Locker {
+			return c.MultiLock(checkedKinds["multi"](c), c.MultiLock(c.Lock("c"), c.Lock("d")))
+		},
+	}, func(s scene, newLock func(*holdfast.Client) holdfast.Locker) {
 		c, ctx := s.Connect(), holdfast.WithOwner(s.Ctx)
-		m := checkedKinds["multi"](c)
+		m := newLock(c)
 		s.must(m.Lock(ctx))
 		s.must(m.Lock(ctx, holdfast.Lease(time.Second)))
 		time.Sleep(2 * time.Second)
-		require.ErrorIs(s, checkedKinds["multi"](c).Unlock(ctx), holdfast.ErrLost)
+		require.ErrorIs(s, newLock(c).Unlock(ctx), holdfast.ErrLost)
 		require.NoError(s, m.Unlock(ctx))
 		require.Empty(s, c.Holds())
 	})
+}
+
+func TestLostReentryIsRememberedWhenTheHoldBeforeItIsUnlocked(t *testing.T) {
+	for name, isMiddleLost := range map[string]bool{"held": false, "lost": true} {
+		t.Run(name, func(t *testing.T) {
+			playEach(t, 1, checkedKinds, func(s scene, newLock func(*holdfast.Client) holdfast.Locker) {
+				l, ctx := newLock(s.Connect()), holdfast.WithOwner(s.Ctx)
+				outer := s.must(l.Lock(ctx))
+				var opts []rlock.Option
+				if isMiddleLost {
+					opts = append(opts, holdfast.Lease(time.Second))
+				}
+				middle := s.must(l.Lock(ctx, opts...))
+				s.must(l.Lock(ctx, holdfast.Lease(time.Second)))
+				time.Sleep(2 * time.Second)
+				require.Equal(s, isMiddleLost, errors.Is(middle.Unlock(ctx), holdfast.ErrLost))
+				require.ErrorIs(s, l.Unlock(ctx), holdfast.ErrLost)
+				require.NoError(s, outer.Context().Err())
+				require.NoError(s, l.Unlock(ctx))
+			})
+		})
+	}
 }
 
 func TestLossIsRememberedAmongManyOthers(t *testing.T) {
