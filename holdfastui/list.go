@@ -190,7 +190,7 @@ func suspects(all holdfast.Waits, scanned map[string]row) (names []string) {
 	}
 	for _, r := range scanned {
 		if r.status >= statusBrokenJob {
-			add(abbreviate(r.Name))
+			add(r.Name)
 		}
 	}
 	return names
