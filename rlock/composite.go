@@ -199,7 +199,7 @@ func (l *composite) register(g *compositeHold, o hold.Options) *Hold {
 	l.holds.add(g)
 	if g.fixedLease || o.MaxHold > 0 {
 		if outer := l.holds.outerOf(g); outer != nil {
-			outer.addReentry(g)
+			outer.addReentries(g)
 		}
 	}
 	return &Hold{g}

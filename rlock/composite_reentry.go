@@ -1,7 +1,6 @@
 package rlock
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 
@@ -13,13 +12,14 @@ import (
 // A re-entry with a fixed lease or a maximum hold time can be lost while the hold around it goes on. Its caller will still call
 // Unlock(ctx), and that must not release the outer hold. So the outer hold remembers it until then.
 
-// addReentry records a re-entry of g that can end before g.
-func (g *compositeHold) addReentry(inner *compositeHold) {
+// addReentries records re-entries of g that can end before g.
+func (g *compositeHold) addReentries(inner ...*compositeHold) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	remaining := slices.DeleteFunc(slices.Clone(g.reentries), func(h *compositeHold) bool { return h.isUnlocked.Load() })
-	g.reentries = append(remaining, inner)
-	inner.outer.Store(g)
+	g.reentries = slices.DeleteFunc(slices.Concat(g.reentries, inner), func(h *compositeHold) bool { return h.isUnlocked.Load() })
+	for _, h := range inner {
+		h.outer.Store(g)
+	}
 }
 
 // passReentries passes what g remembers to the hold around it, because g is ending.
@@ -31,13 +31,18 @@ func (g *compositeHold) passReentries() {
 	if len(reentries) == 0 {
 		return
 	}
-	outer := cmp.Or(g.outer.Load(), g.composite.holds.outerOf(g))
-	for _, h := range reentries {
-		if h.outer.Store(nil); outer != nil {
-			outer.addReentry(h)
-		}
+	outer := g.outer.Load()
+	if outer == nil {
+		outer = g.composite.holds.outerOf(g)
 	}
-	if outer != nil && outer.ending.Load() { // it may have passed on its own already
+	if outer == nil {
+		for _, h := range reentries {
+			h.outer.Store(nil) // so that holds that overlap keep no chain of ended ones
+		}
+		return
+	}
+	outer.addReentries(reentries...)
+	if outer.ending.Load() { // it may have passed on its own already
 		outer.passReentries()
 	}
 }

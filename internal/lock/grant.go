@@ -43,28 +43,28 @@ type grant struct {
 	majority   *hold.Majority  // nil unless it is a member of a quorum
 	role       hold.Role
 
-	ended          atomic.Bool                // mirrors grantEnded for readers without the mutex
-	isUnlockedLoss atomic.Bool                // it was lost, and its caller has unlocked it
-	limit          atomic.Pointer[grantLimit] // nil unless it is live and has one; set under the mutex
+	ended atomic.Bool                // mirrors grantEnded for readers without the mutex
+	limit atomic.Pointer[grantLimit] // nil unless it is live and has one; set under the mutex
 
 	// Guarded by the entry's mutex.
-	state         grantState
-	isParent      bool         // another grant has re-entered it
-	hasRead       bool         // it is the root of a read hold that has re-entered
-	releasing     bool         // an Unlock is canceling its context before a handoff; stays set
-	stopRequested bool         // Shutdown has asked its holder to release it
-	isDrained     bool         // Shutdown releases it instead of its holder
-	parent        *grant       // the nearest hold that it re-entered and that was live when last checked; may be nil
-	lostReentries []*grant     // those that lapsed while it was live, until they are unlocked; see lapsed_reentry.go
-	chain         counts       // live grants among it and its ancestors, as of chainEpoch
-	chainEpoch    uint64       // see grantSet.epoch
-	cause         error        // why it ended
-	loss          *loss        // its record in the table, if it was lost
-	lease         *heldLease   // fixed once a caller has the grant; may be claim.renewedLease
-	margin        *heldLease   // whose safety margin it is in; nil unless it is lapsed
-	reservedUntil serverMillis // end of its minimum hold time
-	cancel        context.CancelCauseFunc
-	leak          leakCheck
+	state          grantState
+	isParent       bool         // another grant has re-entered it
+	hasRead        bool         // it is the root of a read hold that has re-entered
+	releasing      bool         // an Unlock is canceling its context before a handoff; stays set
+	stopRequested  bool         // Shutdown has asked its holder to release it
+	isDrained      bool         // Shutdown releases it instead of its holder
+	parent         *grant       // the nearest hold that it re-entered and that was live when last checked; may be nil
+	lostReentries  []*grant     // those that lapsed while it was live, until they are unlocked; see lapsed_reentry.go
+	chain          counts       // live grants among it and its ancestors, as of chainEpoch
+	chainEpoch     uint64       // see grantSet.epoch
+	cause          error        // why it ended
+	loss           *loss        // its record in the table, if it was lost
+	isUnlockedLoss bool         // it was lost, and its caller has unlocked it; see also losses.isUnlocked
+	lease          *heldLease   // fixed once a caller has the grant; may be claim.renewedLease
+	margin         *heldLease   // whose safety margin it is in; nil unless it is lapsed
+	reservedUntil  serverMillis // end of its minimum hold time
+	cancel         context.CancelCauseFunc
+	leak           leakCheck
 }
 
 func (g *grant) String() string { return fmt.Sprintf("%v:%v", g.kind.Mode, g.state) }
@@ -220,7 +220,7 @@ func (e *entry) recordUnlockLocked(scope *owner.Scope) {
 // unlockEndedLocked records that the caller of an ended grant has unlocked it, and so knows of any loss.
 func (e *entry) unlockEndedLocked(g *grant) {
 	g.forgetLostReentry()
-	g.isUnlockedLoss.Store(!errors.Is(g.cause, errs.ErrReleased))
+	g.isUnlockedLoss = !errors.Is(g.cause, errs.ErrReleased)
 	e.table.losses.remove(g.loss)
 	e.recordUnlockLocked(&g.scope)
 }

@@ -177,7 +177,12 @@ func (h *Hold) Unlock(ctx context.Context) error {
 }
 
 // IsUnlockedLoss reports whether the hold was lost, and its caller has unlocked it since.
-func (h *Hold) IsUnlockedLoss() bool { return h.grant.isUnlockedLoss.Load() }
+func (h *Hold) IsUnlockedLoss() bool {
+	g, e := h.grant, h.grant.entry
+	e.lock()
+	defer e.unlock()
+	return g.isUnlockedLoss || e.table.losses.isUnlocked(g.loss)
+}
 
 // isCanceled reports whether ctx has ended. Never call it under the mutex: Err of a hold's context takes it.
 func isCanceled(ctx context.Context) bool { return ctx.Err() != nil }

@@ -82,6 +82,13 @@ func (s *losses) remove(l *loss) {
 	}
 }
 
+// isUnlocked reports whether l, which may be nil, was removed or taken.
+func (s *losses) isUnlocked(l *loss) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return l != nil && l.generation == nil
+}
+
 func (l *loss) removeLocked() {
 	generation := l.generation
 	if generation == nil {

@@ -156,6 +156,22 @@ func TestLostReentryIsUnlockedOnceThroughAnyValueOfAMultiLock(t *testing.T) {
 	})
 }
 
+func TestLostReentryOfAQuorumIsUnlockedOnceIfTheOuterHoldLacksAServer(t *testing.T) {
+	playEach(t, 3, map[string]int{"first": 0, "last": 2}, func(s scene, lacking int) {
+		q, ctx := s.quorum(), holdfast.WithOwner(s.Ctx)
+		outer := s.must(q.Lock(ctx))
+		time.Sleep(bubble.Moment)
+		require.NoError(s, s.Dial(lacking, bubble.Instant).Del(s.Ctx, "quorum").Err())
+		time.Sleep(lease)
+		s.must(q.Lock(ctx, holdfast.Lease(time.Second)))
+		time.Sleep(2 * time.Second)
+		require.ErrorIs(s, rlock.Quorum(q.locks...).Unlock(ctx), holdfast.ErrLost)
+		require.NoError(s, outer.Context().Err())
+		require.NoError(s, q.Unlock(ctx))
+		require.ErrorIs(s, context.Cause(outer.Context()), holdfast.ErrReleased)
+	})
+}
+
 func TestLostReentryIsRememberedWhenTheHoldBeforeItIsUnlocked(t *testing.T) {
 	for name, isMiddleLost := range map[string]bool{"held": false, "lost": true} {
 		t.Run(name, func(t *testing.T) {
