@@ -103,7 +103,7 @@ func TestHookThatChangesOneKeyStopsAcquisitionsButNoRelease(t *testing.T) {
 	t.Parallel()
 	ctx, rdb := t.Context(), redistest.Start(t).Client(t)
 	rdb.AddHook(keyHook{before: func(key string) any { return strings.ReplaceAll(key, "changed", "other") }})
-	c := clienttest.New(t, rdb)
+	c := clienttest.New(t, rdb, holdfast.WithoutReports())
 	var calls errgroup.Group
 	var holds []*holdfast.Hold
 	for i := range 50 {
@@ -119,7 +119,7 @@ func TestHookThatChangesOneKeyStopsAcquisitionsButNoRelease(t *testing.T) {
 		})
 	}
 	require.NoError(t, calls.Wait())
-	require.Zero(t, rdb.DBSize(ctx).Val())
+	require.Empty(t, rdb.Keys(ctx, "*").Val())
 	require.ErrorIs(t, c.Lock("a").Do(ctx, nothing), holdfast.ErrInvalid)
 	require.ErrorIs(t, c.Semaphore("b").WithDefault(1).Acquire(ctx, 1), holdfast.ErrInvalid)
 }
