@@ -28,9 +28,9 @@ type batch struct {
 	// mayOpen means that one connection may be opened for it whatever the limits say. timeout is that of Transport.Batch.
 	mayOpen bool
 	timeout time.Duration
-	// key is the key of one of its grants, or empty if it has none. If mayMove is set, a batch that has waited for long goes to the key's new node.
-	key     string
-	mayMove bool
+	// key is the key of one of its grants, or empty if it has none. A batch that has waited for long goes to the key's new node,
+	// unless needsNode is set.
+	key string
 	// asksRole means that a batch of queries ends with HELLO.
 	asksRole bool
 	// needsNode means that a cluster client must not choose the node, because the batch has ASKING or HELLO, or is sent again

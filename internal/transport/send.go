@@ -71,7 +71,7 @@ func (t *Transport) sendTo(ctx context.Context, s *server, c *script.Call, cmd *
 	b.cmds = append(append(b.own[:0], first...), cmd)
 	b.needsNode = len(first) > 0
 	if c.IsGrant != nil {
-		b.key, b.mayMove = c.Keys[0], true
+		b.key = c.Keys[0]
 	}
 	return t.sendBatch(ctx, s, c.Keys[0], b).outcomeOf(cmd)
 }

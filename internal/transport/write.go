@@ -21,12 +21,12 @@ func (t *Transport) write(ctx context.Context, s *server, b *batch) {
 		defer cancel()
 		ctx = bound
 	}
+	s = t.targetOf(s, b)
 	isReplicated := b.class == replicated || b.key != "" && s.node != nil && s.MayWait()
 	if b.route.isSingle && !isReplicated {
 		b.cmds[0].SetErr(t.rdb.Process(ctx, b.cmds[0]))
 		return
 	}
-	s = t.targetOf(s, b)
 	b.route.pipeline(ctx, t.clientFor(s, b, isReplicated), func(pipe redis.Pipeliner) {
 		switch {
 		case b.asksRole:
@@ -68,7 +68,7 @@ func (t *Transport) clientFor(s *server, b *batch, isReplicated bool) redis.Univ
 
 // targetOf returns the server to which a batch of s is written. Another node may have taken over while the batch waited.
 func (t *Transport) targetOf(s *server, b *batch) *server {
-	if t.cluster != nil && b.class == replicated && b.mayMove && !b.needsNode && b.sentAt.Sub(b.queuedAt) > silentTime {
+	if t.cluster != nil && b.key != "" && !b.needsNode && b.sentAt.Sub(b.queuedAt) > silentTime {
 		if current := t.serverOf(b.key); current.node != nil {
 			return current
 		}
