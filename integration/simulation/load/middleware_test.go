@@ -49,7 +49,7 @@ func TestMiddlewareUnderLoad(t *testing.T) {
 }
 
 func middlewareTarget(t *testing.T, p process, limit int64, per time.Duration) load.Target {
-	everybody, log := func(*http.Request) string { return "" }, slog.New(slog.DiscardHandler)
+	everybody, log := func(*http.Request) string { return "everybody" }, slog.New(slog.DiscardHandler)
 	limited, err := holdfasthttp.RateLimit(p[0], holdfasthttp.RateLimitConfig{Name: "default", Limit: limit, Per: per, Key: everybody, FailClosed: true, Log: log})
 	require.NoError(t, err)
 	once, err := holdfasthttp.Idempotency(p[0], holdfasthttp.IdempotencyConfig{Caller: everybody, Log: log})
@@ -57,7 +57,10 @@ func middlewareTarget(t *testing.T, p process, limit int64, per time.Duration) l
 	return func(ctx context.Context, r load.Request) (err error) {
 		request := httptest.NewRequestWithContext(ctx, http.MethodPost, "/", nil)
 		request.Header.Set("Idempotency-Key", strconv.Itoa(r.Index))
-		work := http.HandlerFunc(func(_ http.ResponseWriter, request *http.Request) { err = r.Work(request.Context()) })
+		work := http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
+			err = r.Work(request.Context())
+			w.WriteHeader(http.StatusOK)
+		})
 		limited(once(work)).ServeHTTP(httptest.NewRecorder(), request)
 		return err
 	}
