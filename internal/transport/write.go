@@ -21,8 +21,9 @@ func (t *Transport) write(ctx context.Context, s *server, b *batch) {
 		defer cancel()
 		ctx = bound
 	}
+	mayWait := b.mayWaitAt(s) // only the slot of b.key may have moved
 	s = t.targetOf(s, b)
-	isReplicated := b.class == replicated || b.key != "" && s.node != nil && s.MayWait()
+	isReplicated := b.class == replicated || mayWait || b.mayWaitAt(s)
 	if b.route.isSingle && !isReplicated {
 		b.cmds[0].SetErr(t.rdb.Process(ctx, b.cmds[0]))
 		return
@@ -40,6 +41,9 @@ func (t *Transport) write(ctx context.Context, s *server, b *batch) {
 		}
 	})
 }
+
+// mayWaitAt reports whether b has a grant that may need the replicas of s.
+func (b *batch) mayWaitAt(s *server) bool { return b.key != "" && s.node != nil && s.MayWait() }
 
 // pipeline calls send with a pipeline of rdb that takes this route.
 func (r route) pipeline(ctx context.Context, rdb redis.UniversalClient, send func(redis.Pipeliner)) {
