@@ -175,35 +175,43 @@ func (d *deployment) openConnections(t *testing.T, c *holdfast.Client, n int) {
 // pool gets the longer timeout only with the default lease.
 func TestHoldsSurviveTheFailoverOfAFrozenPrimary(t *testing.T) {
 	const each = 8
-	for kind, leases := range map[topology.Kind][]time.Duration{
-		topology.Sentinel: {9 * time.Second, 30 * time.Second},
-		topology.Cluster:  {15 * time.Second, 30 * time.Second}, // with 9 s, any client loses holds that happens to ask the frozen node for the slot map
+	for name, tt := range map[string]struct {
+		kind  topology.Kind
+		lease time.Duration
+		opts  []holdfast.Option
+	}{
+		// The new primary has one replica fewer, which costs a client that waits for replicas 2 s more.
+		"sentinel/9s without replicas": {topology.Sentinel, 9 * time.Second, []holdfast.Option{holdfast.WithoutReplicas()}},
+		"sentinel/12s":                 {topology.Sentinel, 12 * time.Second, nil},
+		"sentinel/30s":                 {topology.Sentinel, 30 * time.Second, nil},
+		// With 9 s, any client loses holds that happens to ask the frozen node for the slot map.
+		"cluster/15s": {topology.Cluster, 15 * time.Second, nil},
+		"cluster/30s": {topology.Cluster, 30 * time.Second, nil},
 	} {
-		for _, lease := range leases {
-			t.Run(fmt.Sprint(kind, "/", lease), func(t *testing.T) {
-				t.Parallel()
-				d := deploy(t, kind, withTLS, time.Second)
-				pools := []string{"", "&max_active_conns=2"}
-				var clients []*client
-				for i := range each {
-					for _, pool := range pools {
-						for _, parameters := range []string{pool, pool + impatient} {
-							c := &client{setup: opened + setup(parameters), name: fmt.Sprint(tag, parameters, i)}
-							c.useHoldfast(t, d.open(t, parameters, holdfast.WithLease(lease)))
-							clients = append(clients, c)
-						}
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			d := deploy(t, tt.kind, withTLS, time.Second)
+			opts := append([]holdfast.Option{holdfast.WithLease(tt.lease)}, tt.opts...)
+			pools := []string{"", "&max_active_conns=2"}
+			var clients []*client
+			for i := range each {
+				for _, pool := range pools {
+					for _, parameters := range []string{pool, pool + impatient} {
+						c := &client{setup: opened + setup(parameters), name: fmt.Sprint(tag, parameters, i)}
+						c.useHoldfast(t, d.open(t, parameters, opts...))
+						clients = append(clients, c)
 					}
 				}
-				seen := watch(t, clients, 200*time.Millisecond, lease*7/6, func() {
-					time.Sleep(lease / 4)
-					incidents["hung"](t, d)
-				})
-				for _, pool := range pools {
-					got, want := seen[opened+setup(pool)], seen[opened+setup(pool+impatient)]
-					t.Logf("Open%s: %v; control: %v", pool, got, want)
-					assert.Empty(t, got.lost, pool)
-				}
+			}
+			seen := watch(t, clients, 200*time.Millisecond, tt.lease*7/6, func() {
+				time.Sleep(tt.lease / 4)
+				incidents["hung"](t, d)
 			})
-		}
+			for _, pool := range pools {
+				got, want := seen[opened+setup(pool)], seen[opened+setup(pool+impatient)]
+				t.Logf("Open%s: %v; control: %v", pool, got, want)
+				assert.Empty(t, got.lost, pool)
+			}
+		})
 	}
 }
