@@ -29,12 +29,13 @@ type batch struct {
 	mayOpen bool
 	timeout time.Duration
 	// key is the key of one of its grants, or empty if it has none. A batch that has waited for long goes to the key's new node,
-	// unless needsNode is set.
-	key string
+	// unless needsNode or staysAtNode is set. Renewals stay, because those of other slots would be redirected, and lose their priority.
+	key         string
+	staysAtNode bool
 	// asksRole means that a batch of queries ends with HELLO.
 	asksRole bool
-	// needsNode means that a cluster client must not choose the node, because the batch has ASKING or HELLO, or is sent again
-	// after redis.ErrClosed.
+	// needsNode means that a cluster client must not choose the node, because the batch has ASKING or HELLO, asks about
+	// that node or its replicas, or is sent again after redis.ErrClosed.
 	needsNode   bool
 	cmds        []redis.Cmder
 	own         [1]redis.Cmder // the usual array of cmds, which saves an allocation

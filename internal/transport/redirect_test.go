@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/internal/timeouts"
 )
@@ -117,6 +118,73 @@ func (tc resend) run(t *testing.T, c *replicatedCluster) {
 			return slices.Equal(calls[tc.position].Keys, replica.ClusterGetKeysInSlot(t.Context(), slot, 1).Val())
 		}, "the replica has the key")
 	}
+}
+
+// The cluster client would follow the redirection itself, without WAIT.
+func TestGrantThatANodeWithoutReplicasRedirectsWaitsAtItsTarget(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	c := &replicatedCluster{Cluster: redistest.StartCluster(t, 2)}
+	c.replicas = []*redistest.Server{nil, c.StartReplica(t, c.Nodes()[1])}
+	tasks := task.NewGroup()
+	defer tasks.Wait()
+	defer tasks.Stop()
+	r := New(c.Client(t), Config{Replicas: Replicas{Mode: KnownReplicas}, Tasks: tasks, Timeouts: timeouts.Set{Overdue: redistest.Hang}})
+	staying, moving, atTarget := c.newKey(0), c.newKey(0), c.newKey(1)
+	redistest.Eventually(t, func() bool {
+		return r.Once(t.Context(), addCall(addSource, atTarget, 1)).Err == nil && r.serverOf(atTarget).Need() == 1
+	}, "the target's replica is counted")
+	c.MoveSlot(t, keys.Slot(moving), c.Nodes()[1], nil)
+	c.replicas[1].Pause()
+	defer c.replicas[1].Resume()
+	redistest.Eventually(t, func() bool {
+		return r.Once(t.Context(), addCall(addSource, staying, 1)).Err == nil && !r.serverOf(staying).MayWait()
+	}, "the source is known to have no replica")
+
+	got := r.Once(t.Context(), addCall(addSource, moving, 1))
+	require.ErrorIs(t, got.Err, script.ErrSilentReplica)
+	require.True(t, got.MaybeRan, "the caller must undo the grant")
+}
+
+// If they all followed the one slot, the others would be redirected, and lose their place ahead of the waiting calls.
+func TestDelayedRenewalsStayAtTheirNodeWhenOneSlotMoves(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	c := &replicatedCluster{Cluster: redistest.StartCluster(t, 2)}
+	for _, node := range c.Nodes() {
+		c.replicas = append(c.replicas, c.StartReplica(t, node))
+	}
+	shared := make(chan []string, 1)
+	r := c.connect(t, &nodeHook{onShared: func(outcomes []string) { shared <- outcomes }})
+	calls := make([]script.Call, sharers)
+	for i := range calls {
+		calls[i] = addCall(addSource, c.newKey(0), 1)
+	}
+	moving := calls[sharers-1].Keys[0]
+	s, occupant := r.serverOf(moving), &batch{cmds: []redis.Cmder{redis.NewCmd(t.Context(), "ping")}}
+	s.enqueue(occupant)
+	require.True(t, s.await(occupant))
+	replies := make(chan []script.Reply, 1)
+	go func() { replies <- r.Batch(t.Context(), calls, 0) }()
+	redistest.Eventually(t, func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for _, b := range s.batches.urgent {
+			b.queuedAt = b.queuedAt.Add(-silentTime)
+		}
+		return len(s.batches.urgent) > 0
+	}, "the renewals wait for the connection")
+	c.MoveSlot(t, keys.Slot(moving), c.Nodes()[1], nil)
+	redistest.Eventually(t, func() bool {
+		r.loadPrimaries(t.Context())
+		return r.serverOf(moving) != s
+	}, "the slot map is reloaded")
+	s.finish(occupant)
+
+	for _, got := range redistest.Receive(t, replies, "the renewals return") {
+		require.NoError(t, got.Err)
+	}
+	require.Equal(t, []string{"evalsha", "evalsha", "MOVED", "wait"}, <-shared)
 }
 
 const addSource = "return redis.call('INCRBY', KEYS[1], ARGV[1])"

@@ -43,7 +43,7 @@ type batched struct {
 // sendUrgently sends calls as one batch, and sets their replies. It returns those whose script the server lacks.
 // With load it sends the scripts' source.
 func (t *Transport) sendUrgently(ctx context.Context, s *server, calls []batched, timeout time.Duration, load bool) (unloaded []batched) {
-	sentAt, b := time.Now(), &batch{class: s.classOf(calls[0].call), isUrgent: true, mayOpen: true, timeout: timeout}
+	sentAt, b := time.Now(), &batch{class: s.classOf(calls[0].call), isUrgent: true, mayOpen: true, staysAtNode: true, timeout: timeout}
 	if limit := t.cfg.Timeouts.RenewalInQueue(timeout); limit > 0 {
 		queued, stop := context.WithTimeout(context.Background(), limit)
 		defer stop()

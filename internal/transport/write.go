@@ -21,14 +21,13 @@ func (t *Transport) write(ctx context.Context, s *server, b *batch) {
 		defer cancel()
 		ctx = bound
 	}
-	mayWait := b.mayWaitAt(s) // only the slot of b.key may have moved
 	s = t.targetOf(s, b)
-	isReplicated := b.class == replicated || mayWait || b.mayWaitAt(s)
+	isReplicated, rdb := b.class == replicated || b.key != "" && s.node != nil && s.MayWait(), t.clientFor(s, b)
 	if b.route.isSingle && !isReplicated {
-		b.cmds[0].SetErr(t.rdb.Process(ctx, b.cmds[0]))
+		b.cmds[0].SetErr(rdb.Process(ctx, b.cmds[0]))
 		return
 	}
-	b.route.pipeline(ctx, t.clientFor(s, b, isReplicated), func(pipe redis.Pipeliner) {
+	b.route.pipeline(ctx, rdb, func(pipe redis.Pipeliner) {
 		switch {
 		case b.asksRole:
 			b.role = readWithRole(ctx, pipe, b.cmds...)
@@ -41,9 +40,6 @@ func (t *Transport) write(ctx context.Context, s *server, b *batch) {
 		}
 	})
 }
-
-// mayWaitAt reports whether b has a grant that may need the replicas of s.
-func (b *batch) mayWaitAt(s *server) bool { return b.key != "" && s.node != nil && s.MayWait() }
 
 // pipeline calls send with a pipeline of rdb that takes this route.
 func (r route) pipeline(ctx context.Context, rdb redis.UniversalClient, send func(redis.Pipeliner)) {
@@ -61,10 +57,12 @@ func (r route) pipeline(ctx context.Context, rdb redis.UniversalClient, send fun
 	}
 }
 
-// clientFor returns the client for the pipeline of a batch. A cluster client would send INFO and WAIT, which have no key, to any node,
-// and can't borrow a connection. The senders of those batches follow redirections themselves.
-func (t *Transport) clientFor(s *server, b *batch, isReplicated bool) redis.UniversalClient {
-	if t.cluster == nil || !isReplicated && !b.needsNode && !b.route.borrows {
+// clientFor returns the client for a batch. A cluster client would send INFO and WAIT, which have no key, to any node, and can't
+// borrow a connection. It would also take a grant from a node without replicas to one that has some, without WAIT. The senders of
+// the batches that bypass it follow redirections themselves.
+func (t *Transport) clientFor(s *server, b *batch) redis.UniversalClient {
+	mayNeedReplicas := b.class == replicated || b.key != "" && s.node != nil && t.cfg.Replicas.Mode != NoReplicas
+	if t.cluster == nil || !mayNeedReplicas && !b.needsNode && !b.route.borrows {
 		return t.rdb
 	}
 	return s.node
@@ -72,7 +70,7 @@ func (t *Transport) clientFor(s *server, b *batch, isReplicated bool) redis.Univ
 
 // targetOf returns the server to which a batch of s is written. Another node may have taken over while the batch waited.
 func (t *Transport) targetOf(s *server, b *batch) *server {
-	if t.cluster != nil && b.key != "" && !b.needsNode && b.sentAt.Sub(b.queuedAt) > silentTime {
+	if t.cluster != nil && b.key != "" && !b.needsNode && !b.staysAtNode && b.sentAt.Sub(b.queuedAt) > silentTime {
 		if current := t.serverOf(b.key); current.node != nil {
 			return current
 		}
