@@ -29,8 +29,8 @@ func (t *Transport) redirection(ctx context.Context, from *server, err error) (n
 	addr := dialAddr(words[2], source.Options().Addr)
 	// A reload asks a random node, which may be frozen. So the command waits for one only if its node is new.
 	if node = t.connectedNode(addr); node == nil {
-		if node = t.loadPrimaries(ctx)[addr]; node == nil && first != nil {
-			node = t.importingNode(source, addr)
+		if node = t.loadPrimaries(ctx)[addr]; node == nil {
+			node = t.unlistedNode(source, addr)
 		}
 		return node, first
 	}
@@ -51,12 +51,12 @@ func dialAddr(named, source string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// importingNode returns a client for a primary that is importing its first slot, and so isn't in the slot map. It has the
-// settings of source, but no hooks of OnNewNode. go-redis has its own client for that node, but offers no way to get it.
-func (t *Transport) importingNode(source *redis.Client, addr string) *redis.Client {
+// unlistedNode returns a client for a primary that isn't in the slot map, because it is importing its first slot, or a custom
+// map is outdated. It has the settings of source, but no hooks of OnNewNode. go-redis offers no way to get its own client for it.
+func (t *Transport) unlistedNode(source *redis.Client, addr string) *redis.Client {
 	t.nodesMu.Lock()
 	defer t.nodesMu.Unlock()
-	if node := t.importing[addr]; node != nil {
+	if node := t.unlisted[addr]; node != nil {
 		return node
 	}
 	o, cluster := *source.Options(), t.cluster.Options()
@@ -73,7 +73,7 @@ func (t *Transport) importingNode(source *redis.Client, addr string) *redis.Clie
 		closeNode()
 		return nil
 	}
-	t.importing[addr] = node
+	t.unlisted[addr] = node
 	return node
 }
 

@@ -184,7 +184,28 @@ func TestDelayedRenewalsStayAtTheirNodeWhenOneSlotMoves(t *testing.T) {
 	for _, got := range redistest.Receive(t, replies, "the renewals return") {
 		require.NoError(t, got.Err)
 	}
-	require.Equal(t, []string{"evalsha", "evalsha", "MOVED", "wait"}, <-shared)
+	require.Equal(t, []string{"evalsha", "evalsha", "MOVED", "wait"}, redistest.Receive(t, shared, "the renewals share a batch"))
+}
+
+func TestGrantFollowsARedirectionToANodeThatTheSlotMapLacks(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	c := redistest.StartCluster(t, 2)
+	rdb := c.Client(t, func(o *redis.ClusterOptions) {
+		o.Addrs, o.ClusterSlots = nil, func(context.Context) ([]redis.ClusterSlot, error) {
+			return []redis.ClusterSlot{{End: 16383, Nodes: []redis.ClusterNode{{Addr: c.Nodes()[0].Addr()}}}}, nil
+		}
+	})
+	tasks := task.NewGroup()
+	defer tasks.Wait()
+	defer tasks.Stop()
+	r := New(rdb, Config{Replicas: Replicas{Mode: KnownReplicas}, Tasks: tasks, Timeouts: timeouts.Set{Overdue: redistest.Hang}})
+	const key = "foo" // slot 12182, of the second node
+	for want := range 3 {
+		got := r.Once(t.Context(), addCall(addSource, key, 1))
+		require.NoError(t, got.Err)
+		require.EqualValues(t, want+1, got.Val)
+	}
 }
 
 const addSource = "return redis.call('INCRBY', KEYS[1], ARGV[1])"

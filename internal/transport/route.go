@@ -18,7 +18,7 @@ type routeState struct {
 	// The batch.
 	class        class
 	isUrgent     bool
-	maySingle    bool // it is one command without WAIT or HELLO, for which go-redis may choose the node
+	maySingle    bool // it is one command without WAIT, HELLO or ASKING
 	hasFollowers bool // other commands wait to go with it
 
 	// The server.

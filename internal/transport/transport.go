@@ -53,7 +53,7 @@ type Transport struct {
 	defaultServer *server // the only server; on a cluster, it stands for the nodes until the topology is known
 	nodesMu       sync.Mutex
 	nodes         map[string]*server       // of a cluster, by address
-	importing     map[string]*redis.Client // see importingNode
+	unlisted      map[string]*redis.Client // see unlistedNode
 
 	inline          inlineState
 	hasCheckedHooks atomic.Bool                     // see checkClusterHooks
@@ -68,7 +68,7 @@ var _ script.Transport = (*Transport)(nil)
 // New returns a transport. It sends nothing.
 func New(rdb redis.UniversalClient, cfg Config) *Transport {
 	cfg.Tasks, cfg.Log = cmp.Or(cfg.Tasks, task.NewGroup()), cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	t := &Transport{rdb: rdb, bare: Unwrap(rdb), cfg: cfg, nodes: make(map[string]*server), importing: make(map[string]*redis.Client)}
+	t := &Transport{rdb: rdb, bare: Unwrap(rdb), cfg: cfg, nodes: make(map[string]*server), unlisted: make(map[string]*redis.Client)}
 	t.createdAt, t.inline.ctx = time.Now(), task.CanceledContext
 	t.inline.isAllowed = allowsInline(t.bare)
 	t.cluster, _ = t.bare.(*redis.ClusterClient)
