@@ -202,8 +202,9 @@ func (e *entry) onUpdateReplyLocked(now time.Time, c *command, reply script.Repl
 func (e *entry) onUpdatedLocked(now time.Time, c *command, sentAt time.Time, res result) {
 	e.claim.setSynced(c.args.counts())
 	e.claim.keyLastsUntil(now.Add(res.ttl))
-	// The TTL may come from an earlier command that no replica has acknowledged.
-	if l := e.claim.renewedLease; l != nil && (c.grantsLease || e.svc.Runner.Server(e.id.key).Need() == 0) {
+	// The TTL may come from an earlier command that no replica has acknowledged. On a cluster, any node may have replied.
+	hasNoReplicas := !e.svc.Runner.IsCluster && e.svc.Runner.Server(e.id.key).Need() == 0
+	if l := e.claim.renewedLease; l != nil && (c.grantsLease || hasNoReplicas) {
 		l.Extend(sentAt, res.ttl)
 	}
 	for _, op := range c.ops {

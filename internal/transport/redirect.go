@@ -51,7 +51,7 @@ func dialAddr(named, source string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// unlistedNode returns a client for a primary that isn't in the slot map, because it is importing its first slot, or a custom
+// unlistedNode returns a client for a primary that isn't in the slot map, because it is importing its first slot, or the
 // map is outdated. It has the settings of source, but no hooks of OnNewNode. go-redis offers no way to get its own client for it.
 func (t *Transport) unlistedNode(source *redis.Client, addr string) *redis.Client {
 	t.nodesMu.Lock()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -257,6 +258,41 @@ func TestUnreplicatedResume(t *testing.T) {
 	resumed, err := c.Resume(t.Context(), handle)
 	require.NoError(t, err)
 	require.NoError(t, resumed.Unlock(t.Context()))
+}
+
+// The slot map names a node without replicas, which says nothing about the node that has the key.
+func TestRedirectedUpdateTrustsNoUnacknowledgedTTL(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	cluster := redistest.StartCluster(t, 2)
+	listed, actual := cluster.Nodes()[0], cluster.Nodes()[1]
+	cluster.StartReplica(t, actual)
+	c, err := holdfast.New(cluster.Client(t, func(o *redis.ClusterOptions) {
+		o.Addrs, o.ClusterSlots = nil, func(context.Context) ([]redis.ClusterSlot, error) {
+			return []redis.ClusterSlot{{End: 16383, Nodes: []redis.ClusterNode{{Addr: listed.Addr()}}}}, nil
+		}
+	}), holdfast.WithLease(redistest.Never))
+	require.NoError(t, err)
+	defer func() { assert.NoError(t, c.Close()) }()
+	const name = "foo" // slot 12182, of the second node
+	admin := actual.Client(t)
+	awaitCount := func(count string) {
+		redistest.Eventually(t, func() bool { return slices.Contains(admin.HVals(t.Context(), name).Val(), count) }, "the hold count is stored")
+	}
+	h, err := c.Lock(name).Lock(t.Context())
+	require.NoError(t, err)
+	middle, err := c.Lock(name).Lock(h.Context())
+	require.NoError(t, err)
+	inner, err := c.Lock(name).Lock(middle.Context())
+	require.NoError(t, err)
+	awaitCount("3")
+	require.NoError(t, admin.PExpire(t.Context(), name, 3*redistest.Never).Err()) // as by an extension that no replica has
+
+	require.NoError(t, inner.Unlock(t.Context()))
+	awaitCount("2")
+	require.NoError(t, middle.Unlock(t.Context()))
+	awaitCount("1") // so the client has handled the first reply
+	require.Less(t, time.Until(h.ExpiresAt()), 2*redistest.Never)
 }
 
 // On a cluster, WAIT follows the script to the key's master, also after the slot migrates.
