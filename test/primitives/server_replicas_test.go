@@ -286,13 +286,14 @@ func TestRedirectedUpdateTrustsNoUnacknowledgedTTL(t *testing.T) {
 	inner, err := c.Lock(name).Lock(middle.Context())
 	require.NoError(t, err)
 	awaitCount("3")
+	acknowledged := h.ExpiresAt()
 	require.NoError(t, admin.PExpire(t.Context(), name, 3*redistest.Never).Err()) // as by an extension that no replica has
 
 	require.NoError(t, inner.Unlock(t.Context()))
 	awaitCount("2")
 	require.NoError(t, middle.Unlock(t.Context()))
 	awaitCount("1") // so the client has handled the first reply
-	require.Less(t, time.Until(h.ExpiresAt()), 2*redistest.Never)
+	require.Less(t, h.ExpiresAt().Sub(acknowledged), redistest.Never)
 }
 
 // On a cluster, WAIT follows the script to the key's master, also after the slot migrates.
