@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
@@ -64,6 +65,13 @@ func requireHeldOrLost(t testing.TB, err error) {
 	if err != nil {
 		require.ErrorIs(t, err, holdfast.ErrLost)
 	}
+}
+
+// deleteKeys deletes the matching keys in one step. A client stores its hold counts in the background, which may add a key.
+func deleteKeys(t testing.TB, rdb *redis.Client, pattern string) {
+	t.Helper()
+	const src = "for _, key in ipairs(redis.call('KEYS', ARGV[1])) do redis.call('DEL', key) end return 0"
+	require.NoError(t, rdb.Eval(t.Context(), src, nil, pattern).Err())
 }
 
 // Three owners in three clients make random calls, and occasionally a lease expires or the lock is
@@ -133,20 +141,12 @@ func TestAgainstModel(t *testing.T) {
 					}
 				case n == 17 && (m.writes == 0 || m.writer != o): // somebody's read leases end
 					did = o + "'s read leases end"
-					keys, err := rdb.Keys(t.Context(), "{"+name+"}:*:"+o+":*:rwlock_timeout:*").Result()
-					require.NoError(t, err)
-					if len(keys) > 0 {
-						require.NoError(t, rdb.Del(t.Context(), keys...).Err())
-					}
+					deleteKeys(t, rdb, "{"+name+"}:*:"+o+":*:rwlock_timeout:*")
 					delete(m.reads, o)
 					end(func(owner, mode string) bool { return owner == o && mode == "read" })
 				case n == 18: // all leases end
 					did = "all leases end"
-					keys, err := rdb.Keys(t.Context(), "*"+name+"*").Result()
-					require.NoError(t, err)
-					if len(keys) > 0 {
-						require.NoError(t, rdb.Del(t.Context(), keys...).Err())
-					}
+					deleteKeys(t, rdb, "*"+name+"*")
 					m.reads, m.writes = make(map[string]int), 0
 					end(func(string, string) bool { return true })
 				case n == 19:
