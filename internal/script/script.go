@@ -6,6 +6,7 @@ import (
 	"embed"
 	"encoding/hex"
 	"strings"
+	"sync"
 )
 
 // Script is a Lua script, built from one or more .lua files.
@@ -28,12 +29,17 @@ func newText(src string) Text {
 	return Text{src, hex.EncodeToString(sum[:])}
 }
 
+// allMu guards additions to All, because parallel tests make scripts.
+var allMu sync.Mutex
+
 // New returns a script. It must be safe to run repeatedly, at any time. On a cluster with sharded pub/sub,
 // 'PUBLISH' in single quotes is replaced by 'SPUBLISH'.
 func New(name, src string) *Script {
 	// Two texts instead of an argument: managed services want to see which
 	// commands a script calls.
 	s := &Script{name: name, plain: newText(src), sharded: newText(strings.ReplaceAll(src, "'PUBLISH'", "'SPUBLISH'"))}
+	allMu.Lock()
+	defer allMu.Unlock()
 	All = append(All, s)
 	return s
 }
