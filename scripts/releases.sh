@@ -2,9 +2,9 @@
 # The last release, and how scripts/compat.sh and scripts/compare.sh build a commit. The caller sets root to the repository's root.
 
 # A full hash, so that it can be fetched.
-last_release=a2b0fd8ad4f50e7182fc269e530e956af1b7d667
+last_release=8b194d9973bcea599b913b448c94f1caca3e26ae
 # The format that the last release stores: the N of a file test/compat/testdata/formatN.go.
-last_format=6
+last_format=7
 
 # unpack puts the files of a commit into a new directory.
 unpack() {
