@@ -126,7 +126,8 @@ func WithFairTimeout(d time.Duration) Option {
 // from d. With TLS, passing the default of 3 s is not the same as omitting the option: it changes the timeout of one
 // reply.
 //
-// The time that a command spends in the client's queue doesn't count toward d as long as Redis keeps replying to
+// While grants are paused but the primary answers, as after a replica has failed, such a call keeps retrying for up to three
+// times d. The time that a command spends in the client's queue doesn't count toward d as long as Redis keeps replying to
 // earlier commands. If your process runs under a CPU limit, calls can fail with [ErrUnavailable] although Redis is
 // idle. In that case, raise the CPU limit or d.
 //
@@ -171,11 +172,12 @@ func WithoutReplicas() Option {
 	return validOption(func(s *settings) { s.replicas, s.givenReplicaTimeout = transport.Replicas{}, 0 })
 }
 
-// WithReplicas makes an acquisition or renewal succeed only after n replicas acknowledge it. The client uses the Redis
-// command WAIT with n and timeout. Unlike the default, it never gives up on a silent replica, never waits for more than n,
-// and also covers rate limiters and quotas. Use it if two holders are worse than an outage, or to leave out a far replica.
-// Only if n covers every replica does a lock survive each failover, except [during a slot migration]. WAIT can't tell replicas
-// apart, so any one that is left out can acknowledge in place of one that is promoted.
+// WithReplicas makes an acquisition or renewal succeed only after n replicas acknowledge it. Unless n covers every replica,
+// that is less safe than the default: a failover can give a lock two holders, because a replica that isn't promoted can
+// acknowledge in place of the one that is. If n covers them all, a lock survives each failover, except [during a slot migration].
+//
+// The client uses the Redis command WAIT with n and timeout. Unlike the default, it never gives up on a silent replica, and
+// also covers rate limiters and quotas. Use it if two holders are worse than an outage.
 //
 // An acquisition with too few acknowledgments is undone, except for the Allow of a quota or a rate limiter. The call
 // returns a [NotReplicatedError] at once, even if it is a blocking call. A renewal is retried until the lease expires.

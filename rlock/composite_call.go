@@ -38,10 +38,14 @@ func (l *composite) call(ctx context.Context, kind string, opts []Option, blocki
 		return nil, err
 	}
 	o.CallSite = cmp.Or(o.CallSite, hold.CallSiteAt(2)) // skip Lock
-	if o.CallEnd.IsZero() {
-		o.CallEnd = wait.WorkOf(ctx, time.Now(), o.Wait).Until
-	}
 	waits := o.Waits(blocking)
+	if o.CallEnd.IsZero() {
+		now := time.Now()
+		o.CallEnd = wait.WorkOf(ctx, now, o.Wait).Until
+		if !waits {
+			o.CallBegan = now
+		}
+	}
 	// Only a small call that doesn't wait tries one lock at a time. A quorum gives its members too little time for that.
 	o.KeepsBatches = o.KeepsBatches || waits || l.size > maxUnbatchedTry || o.Role == hold.QuorumMember
 	c := compositeCall{opts: o, ctx: ctx, waits: waits}

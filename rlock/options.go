@@ -57,6 +57,9 @@ func Lease(d time.Duration) Option { return hold.Lease(d) }
 // default). Keep d below the interval between runs, or the next run is skipped. Pass Wait(0) too, or a process waits for
 // the reservation to end and then runs the job again.
 //
+// A call that doesn't wait accepts no grant once both the command timeout and d have passed, because another process may have
+// run the job by then. It returns ErrUnavailable instead.
+//
 // If d is below the command timeout, a call that doesn't wait may retry early when its first attempt gets no reply. If
 // that first attempt was only delayed, and reaches Redis after the reservation has ended, it can keep the lock busy for
 // up to one lease although nobody holds it.

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // A caller that waits at the gate has a place in the gate's queue, which a vote would give up. So it only checks from
@@ -20,7 +22,7 @@ const maxCheckPause = 5 * time.Second
 func (c *quorumCall) checkPause(start time.Time) time.Duration {
 	pause := min(time.Since(start)/2, maxCheckPause)
 	deadline, _ := c.ctx.Deadline()
-	if end := earliest(deadline, c.deadline); !end.IsZero() {
+	if end := task.Sooner(deadline, c.deadline); !end.IsZero() {
 		pause = min(pause, time.Until(end)/2-maxCheckInterval)
 	}
 	return pause

@@ -122,14 +122,6 @@ func timerAt(at time.Time) (_ <-chan time.Time, stop func()) {
 	return timer.C, func() { timer.Stop() }
 }
 
-// earliest returns the earlier of two times. The zero time stands for never.
-func earliest(a, b time.Time) time.Time {
-	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
-		return b
-	}
-	return a
-}
-
 // lastRefusal returns why the other callers of the queue couldn't acquire the lock, or nil.
 func (c *quorumCall) lastRefusal() error {
 	if c.caller == nil {
@@ -186,7 +178,7 @@ func (c *quorumCall) runGatedRound(p plan) (*Hold, error) {
 // successor has refreshed it.
 func (c *quorumCall) gateDeadline(p plan) time.Time {
 	if p.hasSuccessor {
-		return earliest(p.nearAt, c.deadline) // so the gate prefers the successor once that has the turn
+		return task.Sooner(p.nearAt, c.deadline) // so the gate prefers the successor once that has the turn
 	}
 	if deadline, ok := c.ctx.Deadline(); ok {
 		return deadline.Add(-p.roundTrip) // the other members take that long
@@ -204,11 +196,11 @@ func (c *quorumCall) awaitGate(r *round, p plan) gateResult {
 	if !c.deadline.IsZero() {
 		leaveAt = c.deadline.Add(overlap)
 	}
-	timeout := time.NewTimer(time.Until(earliest(p.until, leaveAt)))
+	timeout := time.NewTimer(time.Until(task.Sooner(p.until, leaveAt)))
 	defer timeout.Stop()
 	checkDue := time.NewTimer(time.Until(p.checkAt))
 	defer checkDue.Stop()
-	short, stop := timerAt(earliest(p.nearAt, c.deadline))
+	short, stop := timerAt(task.Sooner(p.nearAt, c.deadline))
 	defer stop()
 
 	var checking sync.WaitGroup
@@ -241,7 +233,7 @@ func (c *quorumCall) awaitGate(r *round, p plan) gateResult {
 			p.lastCheck = next.lastCheck
 			p.until = next.until
 			checkDue.Reset(time.Until(next.checkAt))
-			timeout.Reset(time.Until(earliest(p.until, leaveAt)))
+			timeout.Reset(time.Until(task.Sooner(p.until, leaveAt)))
 		case req := <-r.replies:
 			if req.err != nil {
 				return gateFailed
@@ -254,8 +246,8 @@ func (c *quorumCall) awaitGate(r *round, p plan) gateResult {
 			}
 		case <-c.caller.wake:
 			if !c.caller.hasTurn() {
-				leaveAt = earliest(leaveAt, time.Now().Add(overlap))
-				timeout.Reset(time.Until(earliest(p.until, leaveAt)))
+				leaveAt = task.Sooner(leaveAt, time.Now().Add(overlap))
+				timeout.Reset(time.Until(task.Sooner(p.until, leaveAt)))
 			}
 		case <-timeout.C:
 			return gateLeft

@@ -53,6 +53,9 @@ func blame(err error) Check {
 	if errors.Is(err, errs.ErrNotReplicated) {
 		return fail(Replicas, "add or repair replicas (see INFO replication), or change WithReplicas")
 	}
+	if errors.Is(err, transport.ErrActiveReplica) {
+		return fail(Replicas, "turn active-replica off")
+	}
 	if errors.Is(err, script.ErrSilentReplica) {
 		return fail(Replicas, "repair the replica (see INFO replication), and check that most sentinels, or primaries of the cluster, are up and reach this primary")
 	}

@@ -89,8 +89,13 @@ func (c *Check) addWarning(warning Check) {
 		*c = warning
 		return
 	}
-	c.Detail += "; " + warning.Detail
-	c.Advice += "; " + warning.Advice
+	c.addNote(warning.Detail, warning.Advice)
+}
+
+// addNote adds to a result without changing its status.
+func (c *Check) addNote(detail, advice string) {
+	c.Detail += "; " + detail
+	c.Advice = strings.TrimPrefix(c.Advice+"; "+advice, "; ")
 }
 
 // maxDetails is how many different details of a cluster's primaries one check lists.

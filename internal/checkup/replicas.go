@@ -1,9 +1,9 @@
 package checkup
 
 import (
-	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -28,6 +28,7 @@ type roster struct {
 	replicas.Count
 	isShown bool  // otherwise Count is empty
 	err     error // of the command
+	waitErr error // of a WAIT
 }
 
 // checkReplicas reports on the replicas of a primary that has accepted a write at key.
@@ -37,11 +38,18 @@ func (c checkup) checkReplicas(ctx context.Context, node redis.UniversalClient, 
 	})
 	r := roster{err: err}
 	r.Count, r.isShown = replicas.ParseCount(text)
+	var acks any
+	mode := c.transport.ReplicaMode()
+	if mode != transport.NoReplicas {
+		acks, r.waitErr = c.ask(ctx, node, "wait", replicas.AllReplicas, 1)
+	}
 	switch online := len(r.Online) + r.Stateless; {
-	case c.transport.ReplicaMode() == transport.KnownReplicas:
+	case acks == int64(replicas.AllReplicas):
+		return advised(Replicas, fmt.Sprintf("WAIT %d returns %[1]d, so the server or proxy only pretends to wait, and %s", acks, failoverRisk), useTokens)
+	case mode == transport.KnownReplicas:
 		return c.checkReplicaRule(ctx, node, key, r)
-	case c.transport.ReplicaMode() == transport.FixedReplicas:
-		return passed(Replicas, "enough replicas acknowledged a write")
+	case mode == transport.FixedReplicas:
+		return checkFixedNumber(c.svc.Runner.Server(key).Need(), online)
 	case !r.isShown:
 		return srv.unknown(Replicas, "INFO replication")
 	case online > 0:
@@ -51,17 +59,31 @@ func (c checkup) checkReplicas(ctx context.Context, node redis.UniversalClient, 
 	return passed(Replicas, "none connected")
 }
 
+// checkFixedNumber checks the number of WithReplicas.
+func checkFixedNumber(need, online int) Check {
+	if need < online {
+		return advised(Replicas, fmt.Sprintf("WithReplicas waits for only %d of %d, so %s", need, online, failoverRisk),
+			fmt.Sprintf("remove WithReplicas, or raise its number to %d", online))
+	}
+	return passed(Replicas, "enough replicas acknowledged a write").withUncheckedReplicas()
+}
+
+// withUncheckedReplicas adds what a failover could still break. The checks send no credentials to an address that a server announces.
+func (c Check) withUncheckedReplicas() Check {
+	c.addNote("the permissions on the replicas weren't checked", "compare ACL LIST on each replica with the primary's, because ACLs aren't replicated")
+	return c
+}
+
 // checkReplicaRule checks what the rule of package replicas needs.
 func (c checkup) checkReplicaRule(ctx context.Context, node redis.UniversalClient, key string, r roster) Check {
 	status, online := c.transport.ReplicaStatus(key), len(r.Online)
 	if !r.isShown {
 		online = status.Need
 	}
-	waitErr := c.ask(ctx, node, "wait", 0, 1)
 	switch {
-	case transport.LacksPermission(waitErr, "wait") && r.isShown:
+	case transport.LacksPermission(r.waitErr, "wait") && r.isShown:
 		return advised(Replicas, "none connected, but WAIT is denied, so locks will fail once the server has a replica", "grant +wait")
-	case transport.LacksPermission(waitErr, "wait"):
+	case transport.LacksPermission(r.waitErr, "wait"):
 		return advised(Replicas, "WAIT is denied, so locks wait for no replica, and "+failoverRisk, "grant +wait +info")
 	case r.Stateless > 0:
 		return advised(Replicas, fmt.Sprintf("%d connected, but INFO doesn't report their state, so locks wait for none, and %s",
@@ -75,44 +97,75 @@ func (c checkup) checkReplicaRule(ctx context.Context, node redis.UniversalClien
 	case online == 0:
 		return passed(Replicas, "none connected")
 	}
-	check := c.timeReplicas(ctx, key, online)
+	check := c.timeReplicas(ctx, key, online).withUncheckedReplicas()
 	if c.svc.Runner.IsCluster {
-		if transport.LacksPermission(c.ask(ctx, node, "cluster", "nodes"), "cluster") {
+		if _, err := c.ask(ctx, node, "cluster", "nodes"); transport.LacksPermission(err, "cluster") {
 			check.addWarning(advised(Replicas, "CLUSTER NODES is denied"+withoutProof, "grant +cluster|nodes"))
 		}
 	} else if c.sentinels == nil { // no warning, because a managed server has no sentinels to ask
-		check.Detail += "; the client can't ask sentinels" + withoutProof
-		check.Advice = cmp.Or(check.Advice, "if the server has sentinels, pass a redis+sentinel:// URL to Open")
+		check.addNote("the client can't ask sentinels"+withoutProof, "if the server has sentinels, pass a redis+sentinel:// URL to Open")
 	}
 	return check
 }
 
-// ask sends a command to node, and returns only its error.
-func (c checkup) ask(ctx context.Context, node redis.UniversalClient, args ...any) error {
-	_, err := query(ctx, c, func(ctx context.Context) (any, error) { return transport.SendArgs(ctx, node, args...).Result() })
-	return err
+// ask sends a command to node.
+func (c checkup) ask(ctx context.Context, node redis.UniversalClient, args ...any) (any, error) {
+	return query(ctx, c, func(ctx context.Context) (any, error) { return transport.SendArgs(ctx, node, args...).Result() })
 }
 
-// timeReplicas warns if one of the online replicas is silent or far away.
+// timeReplicas warns if one of the online replicas is silent or far away. It waits for one more replica at a time, so those that are
+// behind after the last prompt step are the far ones.
 func (c checkup) timeReplicas(ctx context.Context, key string, online int) Check {
-	var least time.Duration
-	for trial := range replicaTrials {
-		_, direct, directErr := c.transport.TimeReplicas(ctx, key, 0)
-		acks, took, err := c.transport.TimeReplicas(ctx, key, online)
-		if err = cmp.Or(directErr, err); err != nil {
+	var near transport.ReplicaTiming
+	var delay time.Duration
+	for need := range online + 1 {
+		timing, added, err := c.timeWait(ctx, key, need)
+		switch {
+		case err != nil:
 			return blame(transport.WrapError(err))
-		}
-		if acks < online {
-			return advised(Replicas, fmt.Sprintf("only %d of %d acknowledged a write in time; if another is promoted, a lock can have two holders", acks, online),
+		case timing.Acks < need:
+			return advised(Replicas, fmt.Sprintf("only %d of %d acknowledged a write in time; if another%s is promoted, a lock can have two holders",
+				timing.Acks, online, listed(timing.Behind)),
 				"repair the silent replica (see INFO replication); if it is only far away, give it replica-priority 0")
+		case added < farReplica:
+			near = timing
 		}
-		if trial == 0 || took-direct < least {
-			least = took - direct
+		delay = added
+	}
+	if delay < farReplica {
+		return passed(Replicas, fmt.Sprintf("locks wait for all %d", online))
+	}
+	advice := "move it closer, or let it replicate from another replica"
+	if c.svc.Runner.IsCluster || online == 1 {
+		advice = "move it closer"
+	}
+	return advised(Replicas, fmt.Sprintf("a replica is far away%s: each grant waits %v for it", listed(near.Behind), delay.Round(time.Millisecond)), advice)
+}
+
+// timeWait returns how a write fares that waits for need replicas, and the least time that they add to it.
+func (c checkup) timeWait(ctx context.Context, key string, need int) (timing transport.ReplicaTiming, added time.Duration, err error) {
+	for trial := range replicaTrials {
+		direct, err := c.transport.TimeReplicas(ctx, key, 0)
+		if err != nil || need == 0 {
+			return direct, 0, err
 		}
-		if least < farReplica {
-			return passed(Replicas, fmt.Sprintf("locks wait for all %d", online))
+		if timing, err = c.transport.TimeReplicas(ctx, key, need); err != nil || timing.Acks < need {
+			return timing, 0, err
+		}
+		if trial == 0 || timing.Took-direct.Took < added {
+			added = timing.Took - direct.Took
+		}
+		if added < farReplica {
+			break
 		}
 	}
-	return advised(Replicas, fmt.Sprintf("a replica is far away: each grant waits %v for it", least.Round(time.Millisecond)),
-		"if it is never promoted, WithReplicas with the number of near replicas is faster, but less safe")
+	return timing, added, nil
+}
+
+// listed returns addresses in parentheses, or nothing if there are none.
+func listed(addrs []string) string {
+	if len(addrs) == 0 {
+		return ""
+	}
+	return " (" + strings.Join(addrs, ", ") + ")"
 }

@@ -32,6 +32,7 @@ type sentinelAnswer struct {
 	refusal error  // of the subscription
 	// isViewDenied means that it denies the commands with which a client finds out whether a replica may be given up.
 	isViewDenied bool
+	isNoWitness  bool     // also if it lacks those commands, or their times
 	downPeers    []string // the addresses of the other sentinels that it can't reach
 }
 
@@ -70,7 +71,7 @@ func (c checkup) askSentinel(ctx context.Context, sentinel *redis.SentinelClient
 	}
 	if c.transport.ReplicaMode() == transport.KnownReplicas {
 		view, err := query(ctx, c, func(ctx context.Context) (replicas.View, error) { return c.sentinels.Ask(ctx, sentinel) })
-		answer.isViewDenied = transport.Unsupported(err, "sentinel")
+		answer.isViewDenied, answer.isNoWitness = transport.LacksPermission(err, "sentinel"), transport.IsNoWitness(err)
 		for _, peer := range view.Peers {
 			if peer.IsDown {
 				answer.downPeers = append(answer.downPeers, peer.Addr)
@@ -129,12 +130,14 @@ func (c checkup) waitsForReplicas(key string) bool {
 
 // checkViews warns if a sentinel doesn't say when it last heard from the primary.
 func checkViews(all []sentinelAnswer) []Check {
-	addrs, first := refusing(all, func(a sentinelAnswer) bool { return a.isViewDenied })
-	if addrs == "" {
-		return nil
+	if addrs, first := refusing(all, func(a sentinelAnswer) bool { return a.isViewDenied }); addrs != "" {
+		return []Check{advised(Replicas, "SENTINEL MASTER or SENTINEL SENTINELS is denied at the sentinel "+addrs+withoutProof,
+			first.grantAdvice("+sentinel|master +sentinel|sentinels"))}
 	}
-	return []Check{advised(Replicas, "SENTINEL MASTER or SENTINEL SENTINELS is denied at the sentinel "+addrs+withoutProof,
-		first.grantAdvice("+sentinel|master +sentinel|sentinels"))}
+	if addrs, _ := refusing(all, func(a sentinelAnswer) bool { return a.isNoWitness }); addrs != "" { // a managed service, which the user can't change
+		return []Check{passed(Replicas, "the sentinel "+addrs+" doesn't say when it last heard from the primary"+withoutProof)}
+	}
+	return nil
 }
 
 // checkPeers warns if a sentinel knows another that is down. Sentinels never forget each other, and all count toward a majority.

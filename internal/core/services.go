@@ -141,6 +141,11 @@ func (s *Services) Postpone(key string, deadline time.Time, lastErr error) time.
 	return s.Runner.Postpone(key, deadline, s.CommandTimeout, lastErr)
 }
 
+// Outlast is script.Runner.Outlast for the command timeout.
+func (s *Services) Outlast(key string, began time.Time) time.Time {
+	return s.Runner.Outlast(key, began, s.CommandTimeout)
+}
+
 // CanceledError returns the error of a call that was canceled before it got a reply. last is the error of
 // the last attempt, or nil.
 func (s *Services) CanceledError(ctx context.Context, op, name string, last error) error {

@@ -23,6 +23,7 @@ type Options struct {
 	MaxHold         time.Duration // 0: no limit
 	UseBy           time.Time     // see the option
 	CallEnd         time.Time     // of a member: when the whole call gives up; see throttle.Work
+	CallBegan       time.Time     // of a member: when the whole call began, if that doesn't wait
 	KeepsBatches    bool          // of a composite and its members: a multi lock tries several members at once
 	Continues       bool          // see the option
 	Unreported      bool          // see the option
@@ -64,8 +65,8 @@ func (o *Options) ForMember() []Option {
 	if o.MinHold > 0 {
 		opts = append(opts, MayStay(o.MinHold))
 	}
-	if end := o.CallEnd; !end.IsZero() {
-		opts = append(opts, func(o *Options) { o.CallEnd = end })
+	if began, end := o.CallBegan, o.CallEnd; !end.IsZero() {
+		opts = append(opts, func(o *Options) { o.CallBegan, o.CallEnd = began, end })
 	}
 	if o.KeepsBatches {
 		opts = append(opts, func(o *Options) { o.KeepsBatches = true })

@@ -26,6 +26,7 @@ func TestForMemberHandlesEveryField(t *testing.T) {
 		CallSite:        1,
 		UseBy:           time.Now(),
 		CallEnd:         time.Unix(1, 0),
+		CallBegan:       time.Unix(0, 1),
 		Continues:       true,
 		GivenLease:      time.Minute,
 		GivenMinHold:    time.Hour,
@@ -41,6 +42,7 @@ func TestForMemberHandlesEveryField(t *testing.T) {
 		Role:            Standing,
 		CallSite:        1,
 		CallEnd:         time.Unix(1, 0),
+		CallBegan:       time.Unix(0, 1),
 	}
 	fields := reflect.ValueOf(group)
 	for _, f := range reflect.VisibleFields(fields.Type()) {

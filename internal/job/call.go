@@ -71,7 +71,7 @@ type lastSuccess struct {
 func (s *lastSuccess) note(due time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.due = later(s.due, due)
+	s.due = task.Later(s.due, due)
 	task.Wake(s.changed)
 }
 

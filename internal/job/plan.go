@@ -1,6 +1,10 @@
 package job
 
-import "time"
+import (
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/task"
+)
 
 // action is what a process does about a job.
 type action int
@@ -26,7 +30,7 @@ type schedule func(after time.Time) time.Time
 // plan returns what a process with this schedule does about a record at the server's time now. succeeded is the due
 // time of its own last success, or zero.
 func (next schedule) plan(r record, now, succeeded time.Time) plan {
-	upcoming := next(later(now, r.succeeded))
+	upcoming := next(task.Later(now, r.succeeded))
 	switch {
 	case !r.exists(), upcoming.Before(r.earliest):
 		return plan{register, upcoming, upcoming}
@@ -42,7 +46,7 @@ func (next schedule) plan(r record, now, succeeded time.Time) plan {
 		if !due.Equal(r.earliest) || r.backoff == 0 || !now.Before(retryAt) {
 			return plan{run, due, upcoming}
 		}
-		wakeAt = earlier(retryAt, upcoming)
+		wakeAt = task.Earlier(retryAt, upcoming)
 	}
 	if r.runner != "" || !r.next.Equal(upcoming) {
 		return plan{refresh, wakeAt, upcoming}
@@ -54,24 +58,10 @@ func (next schedule) plan(r record, now, succeeded time.Time) plan {
 // have missed millions.
 func (next schedule) latest(first, last time.Time) (due time.Time, found bool) {
 	for span, from := time.Second, last; !found && !from.Before(first); span *= 2 {
-		from = later(last.Add(-span), first.Add(-time.Nanosecond))
+		from = task.Later(last.Add(-span), first.Add(-time.Nanosecond))
 		for t := next(from); t.After(from) && !t.After(last); t = next(t) {
 			due, found, from = t, true, t
 		}
 	}
 	return due, found
-}
-
-func earlier(a, b time.Time) time.Time {
-	if a.Before(b) {
-		return a
-	}
-	return b
-}
-
-func later(a, b time.Time) time.Time {
-	if a.After(b) {
-		return a
-	}
-	return b
 }

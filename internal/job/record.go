@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // record is what Redis stores about a job. The zero value means that it was never seen.
@@ -123,7 +125,7 @@ func (r *record) succeed(due, following time.Time) {
 		r.failingSince, r.deaths = time.Time{}, 0
 	case r.failingSince.IsZero(), r.failingSince.After(due):
 	case r.backoff > 0, r.earliest.After(following):
-		r.failingSince = earlier(following, r.earliest)
+		r.failingSince = task.Earlier(following, r.earliest)
 	default:
 		r.failingSince = time.Time{}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 const (
@@ -117,7 +118,7 @@ func (p *process) delay(s *state) time.Duration {
 		first = s.record.stamp.Add(s.record.backoff)
 	}
 	if check := first.Add(p.svc.Lease / 2); check.After(s.at) {
-		wakeAt = earlier(wakeAt, check)
+		wakeAt = task.Earlier(wakeAt, check)
 	}
 	d := wakeAt.Sub(s.now())
 	if d > 10*time.Second {

@@ -2,6 +2,8 @@ package lock
 
 import (
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // nextAttemptLocked is nextCommandLocked when the claim needs nothing: it serves the waiters. reentrant is a
@@ -35,7 +37,7 @@ func (e *entry) nextAttemptLocked(now time.Time, reentrant *waiter) (*command, t
 		switch at, ok := e.attemptDueLocked(now, l); {
 		case !ok:
 		case now.Before(at):
-			wakeAt = earliest(wakeAt, at)
+			wakeAt = task.Sooner(wakeAt, at)
 		case due == nil || l.lastSent < due.lastSent:
 			due = l
 		}
@@ -44,7 +46,7 @@ func (e *entry) nextAttemptLocked(now time.Time, reentrant *waiter) (*command, t
 	case due == nil:
 		return nil, wakeAt
 	case !e.requestTurnLocked(due):
-		return nil, earliest(wakeAt, now.Add(e.svc.Waits.Poll))
+		return nil, task.Sooner(wakeAt, now.Add(e.svc.Waits.Poll))
 	case due.id == lineFair:
 		return e.fairCommandLocked(now, due), time.Time{}
 	case due.id == lineReaders:
@@ -80,7 +82,7 @@ func (e *entry) attemptDueLocked(now time.Time, l *line) (at time.Time, ok bool)
 	}
 	if l.mode() == Write && e.grants.live[Write] > 0 {
 		// The attempt only looks after tickets. Most holds are short, and it would delay their release.
-		at = latest(at, e.grants.first().since.Add(e.svc.Runner.RoundTrip()))
+		at = task.Later(at, e.grants.first().since.Add(e.svc.Runner.RoundTrip()))
 	}
 	return at, ok
 }
@@ -95,7 +97,7 @@ func (e *entry) blockingDueLocked(l *line) (at time.Time, ok bool) {
 		return at, kind.Queue != nil
 	}
 	if l.contender != nil && !at.IsZero() {
-		at = earliest(at, l.contender.RefreshAt())
+		at = task.Sooner(at, l.contender.RefreshAt())
 	}
 	return at, true
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/core"
+	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
@@ -31,7 +32,7 @@ func (e *entry) requestCheckLocked(now time.Time) {
 		c.Lease = watchdog.Lease{Name: e.name, Key: e.id.key, Field: e.claim.holderID, Renew: e.claim.kind.Renewal, Holder: c}
 		fixed.check = c
 		grantedAt, _ := fixed.soonest.leases[0].Present()
-		e.svc.StartCheck(&c.Check, latest(grantedAt, fixed.checkedAt))
+		e.svc.StartCheck(&c.Check, task.Later(grantedAt, fixed.checkedAt))
 	}
 	fixed.check.wantedAt = now
 }
@@ -66,7 +67,7 @@ func (c *claimCheck) Confirmed(askedAt time.Time) {
 	if fixed.check != c {
 		return
 	}
-	fixed.checkedAt = latest(fixed.checkedAt, askedAt)
+	fixed.checkedAt = task.Later(fixed.checkedAt, askedAt)
 	if fixed.watched == 0 && e.waiterCountLocked() == 0 && !c.wantedAt.After(askedAt) {
 		e.stopCheckLocked()
 	}

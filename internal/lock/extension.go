@@ -1,6 +1,10 @@
 package lock
 
-import "time"
+import (
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/task"
+)
 
 // The readers of a client share one lease, so a longer lease of one of them covers all. It must end with that reader.
 // The commands of a read-write lock are ordered, which makes it safe to shorten a TTL. Those of other locks aren't:
@@ -15,7 +19,7 @@ func (e *entry) noteExtensionLocked(g *grant, until time.Time) {
 	if l.extended == nil {
 		l.extended = make(map[*grant]time.Time)
 	}
-	l.extended[g] = latest(l.extended[g], until)
+	l.extended[g] = task.Later(l.extended[g], until)
 }
 
 // trimSharedLeaseLocked shortens the auto-renewed lease of a read-write lock to what its live grants have asked for.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/sched"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // Each waiter of a fair lock has a ticket, and the local line has the same order as the queue in Redis. So only the
@@ -56,9 +57,9 @@ func (e *entry) fairDueLocked(now time.Time, l *line) (time.Time, bool) {
 	if hasWork || !l.tries.isEmpty() || l.nextAttempt.IsZero() {
 		return now, true
 	}
-	at := earliest(l.nextAttempt, q.heartbeatAt)
+	at := task.Sooner(l.nextAttempt, q.heartbeatAt)
 	if first != l.Last() || !first.ticket.requeued {
-		at = earliest(at, first.Deadline.NearAt(e.lastAttemptNeedLocked()))
+		at = task.Sooner(at, first.Deadline.NearAt(e.lastAttemptNeedLocked()))
 	}
 	return at, true
 }

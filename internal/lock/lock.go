@@ -85,7 +85,7 @@ func (l *Lock) newRequest(ctx context.Context, site hold.CallSite, opts []hold.O
 	scope := owner.ScopeOf(ctx)
 	now := time.Now()
 	work := wait.WorkOf(ctx, now, o.Wait)
-	work.Until = earliest(work.Until, o.CallEnd)
+	work.Until = task.Sooner(work.Until, o.CallEnd)
 	work.Continues = o.Continues
 	return request{
 		kind:            l.kind,
@@ -99,6 +99,7 @@ func (l *Lock) newRequest(ctx context.Context, site hold.CallSite, opts []hold.O
 		nonReentrant:    l.nonReentrant,
 		blocks:          o.Waits(blocking),
 		start:           now,
+		callBegan:       cmp.Or(o.CallBegan, now),
 		deadline:        sched.DeadlineOf(ctx, now, o.UseBy),
 		work:            work,
 		role:            o.Role,
@@ -206,10 +207,18 @@ func (e *entry) timeOutWaiter(w *waiter) (extra time.Duration, err error) {
 	if extra := e.beginFinalTryLocked(now, w); extra > 0 {
 		return extra, nil
 	}
-	if extra := e.postponeLocked(now).Sub(now); extra > 0 && w.mode == waitTryOnce && now.Before(w.req.work.Until) && !e.blockedLocallyLocked(w) {
-		return extra, nil
+	if w.mode == waitTryOnce && now.Before(w.req.work.Until) && !e.blockedLocallyLocked(w) {
+		if end := e.tryEndLocked(now, &w.req); end.After(now) {
+			return end.Sub(now), nil
+		}
 	}
 	return 0, e.cancelWaiterLocked(now, w, nil)
+}
+
+// tryEndLocked returns when a call that doesn't wait ends, if a burst or a pause has postponed its timeout.
+func (e *entry) tryEndLocked(now time.Time, req *request) time.Time {
+	inPause := task.Earlier(e.svc.Outlast(e.id.key, req.callBegan), req.work.Until)
+	return task.Sooner(task.Later(e.postponeLocked(now), inPause), req.lastGrantAt(e.svc.CommandTimeout))
 }
 
 // Unlock releases the hold that ctx identifies.

@@ -6,6 +6,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/sched"
+	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
@@ -27,6 +28,7 @@ type request struct {
 	nonReentrant    bool
 	blocks          bool // it waits if the lock is busy
 	start           time.Time
+	callBegan       time.Time      // start, or that of its multi lock or quorum if that doesn't wait
 	deadline        sched.Deadline // of its context
 	work            throttle.Work
 	callSite        hold.CallSite
@@ -53,7 +55,16 @@ func (r *request) waitEnd() time.Time {
 	if r.maxWait <= 0 {
 		return r.deadline.NearAt(0)
 	}
-	return earliest(r.deadline.NearAt(0), r.start.Add(r.maxWait))
+	return task.Sooner(r.deadline.NearAt(0), r.start.Add(r.maxWait))
+}
+
+// lastGrantAt returns after when a call accepts no grant, or zero if there is no such time. Another process may have run the
+// same job meanwhile, as on a promoted replica, and its minimum hold time may have ended.
+func (r *request) lastGrantAt(commandTimeout time.Duration) time.Time {
+	if r.minHold == 0 || r.blocks || r.isResume() {
+		return time.Time{}
+	}
+	return r.callBegan.Add(max(commandTimeout, r.minHold))
 }
 
 // hasSameTerms reports whether an acquire that was sent for r serves other just as well.

@@ -23,22 +23,3 @@ func (e *entry) untilServerTime(now time.Time, t serverMillis) time.Duration {
 	}
 	return t.sub(e.serverTime(now))
 }
-
-// earliest returns the earlier of two times, ignoring a zero one.
-func earliest(a, b time.Time) time.Time {
-	switch {
-	case a.IsZero():
-		return b
-	case b.IsZero(), a.Before(b):
-		return a
-	}
-	return b
-}
-
-// latest returns the later of two times.
-func latest(a, b time.Time) time.Time {
-	if a.After(b) {
-		return a
-	}
-	return b
-}

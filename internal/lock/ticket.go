@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 const (
@@ -190,8 +191,8 @@ func (c *ticketCleanup) trackDelayedAcquire(t *ticket, until time.Time) {
 		}
 		c.mayReappear = append(c.mayReappear, t)
 	}
-	t.mayReappearUntil = latest(t.mayReappearUntil, until)
-	c.recheckAt = earliest(c.recheckAt, until)
+	t.mayReappearUntil = task.Later(t.mayReappearUntil, until)
+	c.recheckAt = task.Sooner(c.recheckAt, until)
 }
 
 // dequeueReappeared schedules a second removal of unwanted tickets once their delayed attempt can no longer run.
@@ -207,7 +208,7 @@ func (c *ticketCleanup) dequeueReappeared(now time.Time, closing bool) {
 	c.recheckAt = time.Time{}
 	c.mayReappear = slices.DeleteFunc(c.mayReappear, func(t *ticket) bool {
 		if now.Before(t.mayReappearUntil) {
-			c.recheckAt = earliest(c.recheckAt, t.mayReappearUntil)
+			c.recheckAt = task.Sooner(c.recheckAt, t.mayReappearUntil)
 			return false
 		}
 		t.mayReappearUntil = time.Time{}

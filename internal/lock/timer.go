@@ -3,6 +3,7 @@ package lock
 import (
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
@@ -52,7 +53,7 @@ func (e *entry) scheduleClosedCheckLocked(now time.Time) {
 	}
 	head := e.active.waiters.anyWaiter()
 	poll := e.svc.Waits.Poll
-	if at := latest(e.active.closedCheckAt, head.req.start).Add(poll); now.Before(at) {
+	if at := task.Later(e.active.closedCheckAt, head.req.start).Add(poll); now.Before(at) {
 		e.setTimerLocked(now, at)
 		return
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
@@ -41,8 +42,11 @@ func (q *queue) send(turn *throttle.Turn, ops []*pendingOp, batches []Batch) boo
 		}
 		rec, ok := parseRecord(reply.Val)
 		closed := q.client.cfg.Tasks.Context().Err() != nil
-		// A closed client can't wait until a silent replica is given up, so it undoes the grants.
-		if ok && (reply.Err == nil || reply.Unconfirmed || closed && errors.Is(reply.Err, script.ErrSilentReplica)) {
+		isPaused := ok && errors.Is(reply.Err, script.ErrSilentReplica)
+		if isPaused && c.wanted() && !passed(c.sentAt, q.client.recordTTL) && c.awaitRetryInPause(&reply) {
+			continue
+		}
+		if ok && (reply.Err == nil || reply.Unconfirmed || isPaused) {
 			c.maybeRan = c.maybeRan || reply.Resent
 			q.client.cfg.Runner.Clocks.Observe(q.key, rec.now, reply.SentAt, received)
 			q.backoff = 0
@@ -86,6 +90,16 @@ func (q *queue) send(turn *throttle.Turn, ops []*pendingOp, batches []Batch) boo
 		}
 		q.client.cfg.Runner.SleepBackoff(&q.backoff, reply.SentAt, reply.Err, q.key, nil)
 	}
+}
+
+// awaitRetryInPause blocks until a grant that a pause keeps from counting is sent again. It returns false as soon as the client
+// begins to close, which can't wait for the end of the pause, and so must undo the grant.
+func (c *command) awaitRetryInPause(reply *script.Reply) bool {
+	q, cfg := c.queue, &c.queue.client.cfg
+	c.maybeRan = true
+	q.setLastErr(reply.Err)
+	cfg.Runner.SleepBackoff(&q.backoff, reply.SentAt, reply.Err, q.key, cfg.Closing)
+	return !task.IsClosed(cfg.Closing) && !task.IsClosed(cfg.Tasks.Done())
 }
 
 // buildCall builds the call. Retries reuse it, so they carry the same deadlines.

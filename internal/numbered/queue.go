@@ -240,11 +240,16 @@ func (q *queue) cancel(p *pendingOp) (removed bool) {
 	return removed
 }
 
-// deadline returns Operation.Deadline, which must not be zero, as script.Runner.Postpone has postponed it.
+// deadline returns Operation.Deadline, which must not be zero, as a burst or a pause has postponed it.
 func (q *queue) deadline(p *pendingOp) time.Time {
 	q.client.mu.Lock()
 	defer q.client.mu.Unlock()
-	return q.client.cfg.Runner.Postpone(q.key, p.Deadline, q.client.cfg.Timeout, q.lastErr)
+	cfg := &q.client.cfg
+	deadline := cfg.Runner.Postpone(q.key, p.Deadline, cfg.Timeout, q.lastErr)
+	if p.Grants {
+		return task.Later(deadline, cfg.Runner.Outlast(q.key, p.Deadline.Add(-cfg.Timeout), cfg.Timeout))
+	}
+	return deadline
 }
 
 func (q *queue) setLastErr(err error) {

@@ -90,6 +90,8 @@ func (s sender) Postpone(deadline time.Time) time.Time {
 	return s.obj.Svc.Postpone(s.obj.key, deadline, s.LastError())
 }
 
+func (s sender) Outlast(began time.Time) time.Time { return s.obj.Svc.Outlast(s.obj.key, began) }
+
 // Submit also makes Shutdown wait for the batch.
 func (s sender) Submit(b numbered.Batch) bool {
 	svc, onReplies := s.obj.Svc, b.OnReplies

@@ -15,17 +15,21 @@ type Nodes struct {
 	ownsSlots bool
 	// pongs has, for each other primary with slots, a time at or after which it last answered.
 	pongs []time.Time
+	// hasGossip is false if no primary has a ping, a pong or an epoch, as on Dragonfly, whose nodes don't talk to each other. A node of
+	// Redis that has just started may have no pongs either, but its primaries have different epochs.
+	hasGossip bool
 }
 
 // ParseNodes parses a reply to CLUSTER NODES that was asked for at askedAt. serverTime is the node's clock after that reply.
 func ParseNodes(reply string, askedAt, serverTime time.Time) (n Nodes) {
-	const flagsField, pongField, firstSlotField = 2, 5, 8
+	const flagsField, pingField, pongField, epochField, firstSlotField = 2, 4, 5, 6, 8
 	for line := range strings.Lines(reply) {
 		n.Size++
 		fields := strings.Fields(line)
 		if len(fields) <= firstSlotField || strings.HasPrefix(fields[firstSlotField], "[") { // it has no slot, and so no vote
 			continue
 		}
+		n.hasGossip = n.hasGossip || !slices.Equal(fields[pingField:epochField+1], []string{"0", "0", "0"})
 		switch flags := strings.Split(fields[flagsField], ","); {
 		case !slices.Contains(flags, "master"):
 		case slices.Contains(flags, "myself"):
@@ -50,6 +54,8 @@ func (n Nodes) Judge(since time.Time) Verdict {
 	switch {
 	case n.Size > 0 && !n.ownsSlots:
 		return Replaced
+	case n.Size > 0 && !n.hasGossip:
+		return Probable
 	case n.Size == 0, 2*witnesses <= 1+len(n.pongs):
 		return Unconfirmed
 	case len(n.pongs) == 0:

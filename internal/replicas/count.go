@@ -1,6 +1,8 @@
 package replicas
 
 import (
+	"cmp"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,6 +15,8 @@ type Count struct {
 	AskedAt, RepliedAt time.Time
 	// IsPrimary is false if the server is a replica.
 	IsPrimary bool
+	// IsActiveReplica means that it is a replica that accepts writes, as KeyDB offers.
+	IsActiveReplica bool
 	// History is the server's replication ID. A failover and a restart change it.
 	History string
 	// Online is the replicas that have finished their first synchronization, in the order of their addresses.
@@ -26,6 +30,8 @@ type Replica struct {
 	Addr string
 	// Lag is the time since the replica's last acknowledgment, in whole seconds. An idle replica sends one per second.
 	Lag time.Duration
+	// Offset is how far it has acknowledged.
+	Offset int64
 }
 
 const (
@@ -42,7 +48,7 @@ func ParseCount(info string) (c Count, ok bool) {
 	for line := range strings.Lines(info) {
 		switch name, value, _ := strings.Cut(strings.TrimSpace(line), ":"); {
 		case name == "role":
-			c.IsPrimary = value == "master"
+			c.IsPrimary, c.IsActiveReplica = value == "master", value == "active-replica"
 		case name == "connected_slaves":
 			ok = true
 		case name == "master_replid":
@@ -65,8 +71,9 @@ func (c *Count) addReplica(line string) {
 	case "":
 		c.Stateless++
 	case "online":
-		lag, _ := strconv.ParseUint(fields["lag"], 10, 31) // a replica without a lag is waited for
-		c.Online = append(c.Online, Replica{Addr: fields["ip"] + ":" + fields["port"], Lag: time.Duration(lag) * time.Second})
+		lag, _ := strconv.ParseUint(fields["lag"], 10, 31)      // a replica without a lag is waited for
+		offset, _ := strconv.ParseInt(fields["offset"], 10, 64) // it only names a replica in messages
+		c.Online = append(c.Online, Replica{Addr: net.JoinHostPort(fields["ip"], fields["port"]), Lag: time.Duration(lag) * time.Second, Offset: offset})
 	}
 }
 
@@ -78,6 +85,19 @@ func (c *Count) within(lag time.Duration) (n int) {
 		}
 	}
 	return n
+}
+
+// Split returns the addresses of the n online replicas that have acknowledged most, and those of the others.
+func (c *Count) Split(n int) (ahead, behind []string) {
+	byOffset := func(a, b Replica) int { return cmp.Compare(b.Offset, a.Offset) }
+	for i, r := range slices.SortedStableFunc(slices.Values(c.Online), byOffset) {
+		if i < n {
+			ahead = append(ahead, r.Addr)
+		} else {
+			behind = append(behind, r.Addr)
+		}
+	}
+	return ahead, behind
 }
 
 // hungSince returns a time at which all replicas that hang were already silent, or false if none hangs.

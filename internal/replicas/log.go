@@ -1,6 +1,7 @@
 package replicas
 
 import (
+	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/repeat"
@@ -8,9 +9,13 @@ import (
 
 // The client's logger only queues a record, so these may be called under the mutex.
 
-func (r *Rule) logLowered(before int) {
-	r.log.WarnContext(repeat.Usually(), "holdfast: a silent replica is given up; if it is promoted, a lock can have two holders",
-		"replicas", r.need, "before", before)
+// logLowered names no replica if INFO is hidden, or if the primary is new and has never had the missing one.
+func (r *Rule) logLowered(before int, givenUp []string) {
+	attrs := []any{"replicas", r.need, "before", before}
+	if len(givenUp) > 0 {
+		attrs = append(attrs, "replica", strings.Join(givenUp, ", "))
+	}
+	r.log.WarnContext(repeat.Usually(), "holdfast: a silent replica is given up; if it is promoted, a lock can have two holders", attrs...)
 }
 
 func (r *Rule) logRaised() {

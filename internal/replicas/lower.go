@@ -187,5 +187,7 @@ func (r *Rule) Lower(now time.Time, judge Judge) {
 		r.probes.holdOff = r.relapses.record(now, r.count.roster())
 		r.endDoubtLocked()
 	}
-	r.logLowered(before)
+	kept, _ := r.count.Split(r.need)
+	r.logLowered(before, slices.DeleteFunc(r.awaited, func(addr string) bool { return slices.Contains(kept, addr) }))
+	r.awaited = kept
 }

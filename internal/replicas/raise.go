@@ -49,6 +49,7 @@ func (r *Rule) considerRaiseLocked(c *Count, hasRested bool) {
 func (r *Rule) raiseLocked(need int) {
 	p := &r.probes
 	r.need, p.isWanted = need, false
+	r.awaited, _ = r.count.Split(need)
 	if p.formerNeed > 0 {
 		r.logRaised()
 	}

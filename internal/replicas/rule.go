@@ -49,6 +49,9 @@ type Rule struct {
 	isHidden bool      // the server doesn't answer INFO
 	countAt  time.Time // when the next count is due
 	count    Count     // the latest of a primary
+	awaited  []string  // the addresses of the replicas that make up the need, as far as the counts show
+	// isActiveReplica is Count.IsActiveReplica of the latest count.
+	isActiveReplica bool
 
 	doubt    doubt
 	probes   probes
@@ -90,13 +93,15 @@ type Status struct {
 	IsHidden bool
 	// IsSilent means that no grant has been acknowledged since the latest shortfall.
 	IsSilent bool
+	// IsActiveReplica is that of the latest count. No grant counts then.
+	IsActiveReplica bool
 }
 
 // Status returns a snapshot.
 func (r *Rule) Status() Status {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return Status{State: r.state, Need: r.need, IsHidden: r.isHidden, IsSilent: r.state == Doubting && !r.doubt.hasRecovered}
+	return Status{State: r.state, Need: r.need, IsHidden: r.isHidden, IsSilent: r.state == Doubting && !r.doubt.hasRecovered, IsActiveReplica: r.isActiveReplica}
 }
 
 // A Plan is what follows the scripts in a batch of grants.
@@ -127,6 +132,7 @@ func (r *Rule) Plan(now time.Time) Plan {
 func (r *Rule) OnCount(c Count) {
 	r.mu.Lock()
 	defer r.unlock()
+	r.isActiveReplica = c.IsActiveReplica
 	if !c.IsPrimary || c.AskedAt.Before(r.count.AskedAt) {
 		return
 	}
@@ -142,9 +148,13 @@ func (r *Rule) OnCount(c Count) {
 		return
 	case previous.History != "" && c.History != previous.History:
 		r.endDoubtLocked() // its shortfalls say nothing about this primary
+		r.awaited, _ = c.Split(r.need)
 	}
 	if alive := c.within(hungLag - 1); alive < r.need {
 		r.onShortfallLocked(shortfall{acks: alive, began: c.AskedAt, ended: c.RepliedAt})
+	}
+	if r.state == Steady {
+		r.awaited, _ = c.Split(r.need)
 	}
 	r.considerRaiseLocked(&c, c.AskedAt.Sub(previous.AskedAt) >= restTime)
 }
@@ -154,6 +164,7 @@ func (r *Rule) OnCount(c Count) {
 // shows the same lag, and may have been replaced.
 func (r *Rule) startLocked(c *Count) {
 	r.state, r.need = Steady, len(c.Online)
+	r.awaited, _ = c.Split(r.need)
 	if since, hangs := c.hungSince(); hangs {
 		r.onShortfallLocked(shortfall{acks: c.within(hungLag - 1), began: since, ended: since})
 	}

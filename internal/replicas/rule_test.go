@@ -334,11 +334,24 @@ func TestParseCount(t *testing.T) {
 		"slave0:ip=10.0.0.2,port=1,state=online,offset=9,lag=5\r\nslave1:ip=10.0.0.1,port=1,state=online,offset=9,lag=0\r\n" +
 		"slave2:ip=10.0.0.3,port=1,state=wait_bgsave,offset=0,lag=0\r\nslave3:ip=10.0.0.4,port=1,offset=9,lag=0\r\nmaster_replid:abc\r\n")
 	require.True(t, ok)
-	online := []Replica{{"10.0.0.1:1", 0}, {"10.0.0.2:1", 5 * time.Second}}
+	online := []Replica{{"10.0.0.1:1", 0, 9}, {"10.0.0.2:1", 5 * time.Second, 9}}
 	require.Equal(t, Count{IsPrimary: true, History: "abc", Online: online, Stateless: 1}, c)
 
 	for _, hidden := range []string{"", "# Replication\r\nrole:master\r\n"} {
 		_, ok = ParseCount(hidden)
 		require.False(t, ok, hidden)
+	}
+}
+
+func TestLogNamesTheReplicaThatIsGivenUp(t *testing.T) {
+	for name, online := range map[string][]Replica{
+		"it has left": {{Addr: "replica1"}},
+		"it hangs":    {{Addr: "replica0", Offset: 1}, {Addr: "replica1", Offset: 2}},
+	} {
+		b := newBench(t, 0, 0)
+		b.timesOut(1)
+		b.OnCount(Count{AskedAt: b.now, RepliedAt: b.now, IsPrimary: true, History: b.history, Online: online})
+		b.Lower(b.now, Always(Confirmed))
+		require.Equal(t, 1, b.logged("replica=replica0\n"), name)
 	}
 }

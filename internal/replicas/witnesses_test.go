@@ -104,6 +104,8 @@ func TestVerdictOfACluster(t *testing.T) {
 		"half have answered":           {self + alive + silent + silent, Unconfirmed},
 		"only nodes that have no vote": {self + silent + silent + node("slave", after, "") + node("master", after, "[4-<-id]"), Unconfirmed},
 		"it has lost its slots":        {node("myself,slave", before, "") + alive + alive, Replaced},
+		"no node reports times":        {"id :1@1 myself,master - 0 0 0 connected 0-1\nid :2@2 master - 0 0 0 connected 2-3\n", Probable},
+		"it has just started":          {"id :1@2 myself,master - 0 0 0 connected 0-1\nid :3@4 master - 0 0 1 connected 2-3\n", Unconfirmed},
 		"it is the only primary":       {self + node("slave", after, ""), Probable},
 	} {
 		askedAt := after.Add(time.Second)

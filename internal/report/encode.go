@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 const (
@@ -76,7 +77,7 @@ func (s *Snapshot) item(i *LocalItem) Item {
 }
 
 func (s *Snapshot) holdRecord(h *LocalHold) Hold {
-	youngest := max(s.Now.Sub(later(h.youngest, s.lastShort[h.Key])), 0).Milliseconds()
+	youngest := max(s.Now.Sub(task.Later(h.youngest, s.lastShort[h.Key])), 0).Milliseconds()
 	return Hold{Item: s.item(&h.LocalItem), Owner: Shorten(h.HolderID), Youngest: youngest}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // Source has waits or holds of a client. A snapshot asks all sources for their waits, and then for their holds.
@@ -200,7 +201,7 @@ func (s *Snapshot) AddHold(h LocalHold) {
 		}
 	}
 	if !s.IsSlow(h.Since) {
-		s.lastShort[h.Key] = later(s.lastShort[h.Key], h.Since)
+		s.lastShort[h.Key] = task.Later(s.lastShort[h.Key], h.Since)
 		return
 	}
 	s.longHolds++
@@ -213,7 +214,7 @@ func (s *Snapshot) AddHold(h LocalHold) {
 	}
 	if i := slices.IndexFunc(s.run[:min(len(s.run), maxEnclosing)], isSame); i >= 0 {
 		s.run[i].count++
-		s.run[i].youngest = later(s.run[i].youngest, h.Since)
+		s.run[i].youngest = task.Later(s.run[i].youngest, h.Since)
 		return
 	}
 	h.count = 1
@@ -254,13 +255,6 @@ func (s *Snapshot) rankWaits() {
 // compare orders items by age, but puts those last that are expected to be old.
 func (i *LocalItem) compare(other *LocalItem) int {
 	return cmp.Or(trueFirst(i.Role != hold.Standing, other.Role != hold.Standing), i.Since.Compare(other.Since), cmp.Compare(i.ID, other.ID))
-}
-
-func later(a, b time.Time) time.Time {
-	if b.After(a) {
-		return b
-	}
-	return a
 }
 
 func trueFirst(a, b bool) int {

@@ -30,7 +30,7 @@ func Do(ctx context.Context, l *lock.Lock, watches *Watches, keep time.Duration,
 	fn func(context.Context) ([]byte, error), site hold.CallSite, opts []hold.Option,
 ) (Outcome, error) {
 	options, err := hold.ParseOptions(opts)
-	if value, found, err := loadInTime(ctx, l, options.Wait > 0); found || err != nil {
+	if value, found, err := loadInTime(ctx, l, options.Wait); found || err != nil {
 		if errors.Is(err, errs.ErrUnavailable) || errors.Is(err, errs.ErrDenied) || errors.Is(err, context.DeadlineExceeded) {
 			// The call won't reach its lock, which would report it. Otherwise no metric would show an outage.
 			l.Object().Svc.BeginWait(hold.Subject{Name: l.Name(), Kind: "lock", Permits: 1, Context: ctx})("", err)
@@ -56,14 +56,24 @@ func Do(ctx context.Context, l *lock.Lock, watches *Watches, keep time.Duration,
 	return c.run(context.WithoutCancel(ctx))
 }
 
-// loadInTime is Load for a caller without the lock. If that caller has a Wait, a burst doesn't postpone its timeout.
-func loadInTime(ctx context.Context, l *lock.Lock, hasWait bool) (value []byte, found bool, err error) {
-	if hasWait && ctx != nil {
-		bound, cancel := context.WithTimeoutCause(ctx, l.Object().Svc.CommandTimeout, script.ErrCommandTimeout)
-		defer cancel()
-		ctx = bound
+// loadInTime is Load for a caller without the lock. If that caller has a Wait, a burst doesn't postpone its timeout, and a
+// pause only for as long as that Wait.
+func loadInTime(ctx context.Context, l *lock.Lock, wait time.Duration) (value []byte, found bool, err error) {
+	obj := l.Object()
+	if wait <= 0 || ctx == nil {
+		return Load(ctx, obj, "")
 	}
-	return Load(ctx, l.Object(), "")
+	began, svc := time.Now(), obj.Svc
+	bound, cancel := context.WithTimeoutCause(ctx, max(svc.CommandTimeout, wait), script.ErrCommandTimeout)
+	defer cancel()
+	bound, timeOut := context.WithCancelCause(bound)
+	defer timeOut(nil)
+	defer time.AfterFunc(svc.CommandTimeout, func() {
+		if !svc.Outlast(obj.RedisKey(), began).After(time.Now()) {
+			timeOut(script.ErrCommandTimeout)
+		}
+	}).Stop()
+	return Load(bound, obj, "")
 }
 
 // call is a call of Do that has found no result.
@@ -101,7 +111,7 @@ func (c call) awaitAndRun(ctx context.Context, site hold.CallSite, opts []hold.O
 		}
 		return Outcome{Value: watch.Value(), Replayed: true}, nil
 	case errors.Is(err, errs.ErrNotAcquired) && ctx.Err() == nil: // the result may have been stored without a release that was seen
-		if value, found, loadErr := loadInTime(ctx, c.lock, true); found || loadErr != nil {
+		if value, found, loadErr := loadInTime(ctx, c.lock, c.lock.Object().Svc.CommandTimeout); found || loadErr != nil {
 			return Outcome{Value: value, Replayed: found}, loadErr
 		}
 		return Outcome{}, err

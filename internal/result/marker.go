@@ -63,6 +63,7 @@ func (c call) runMarked(ctx context.Context, m *Marker) (Outcome, error) {
 	}
 	mc := &markedCall{call: c, onLeft: m.OnLeft, marker: string(marker)}
 	mark := script.NewCall(markScript, scriptKeys(obj), c.hold.Owner(), mc.marker, c.keep.Milliseconds())
+	mark.OutlastsPause = true
 	reply, err := obj.ReadScript(c.hold.Context(), "mark", time.Now().Add(obj.Svc.CommandTimeout),
 		mark.Replicated(func(val any) bool { return val != int64(0) }))
 	mc.isMarkUncertain = reply.MaybeRan || reply.PartiallyRan || reply.Resent

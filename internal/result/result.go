@@ -46,7 +46,7 @@ func Load(ctx context.Context, lock *object.Object, holder string) (value []byte
 	} else {
 		call = call.ReadOnly()
 	}
-	call.IsNew = holder == ""
+	call.IsNew, call.OutlastsPause = holder == "", waits
 	reply, err := lock.ReadScript(ctx, "read the result of", time.Now().Add(lock.Svc.CommandTimeout), call)
 	if err != nil {
 		return nil, false, err

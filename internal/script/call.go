@@ -14,6 +14,8 @@ type Call struct {
 	Charges bool
 	// IsNew marks a call as new work, for which Do waits for a turn.
 	IsNew bool
+	// OutlastsPause makes Do keep retrying in a pause; see Runner.Outlast. It is for a call that precedes the caller's work.
+	OutlastsPause bool
 
 	// The other fields are for the Transport. NewCall and the methods set them.
 	Script     *Script
@@ -56,7 +58,7 @@ func (c Call) ReadOnly() Call {
 
 // Reply is the outcome of a call.
 type Reply struct {
-	// Val is the script's result, if Err is nil or Unconfirmed is set.
+	// Val is the script's result, if Err is nil or ErrSilentReplica, or if Unconfirmed is set.
 	Val any
 	// SentAt is the time just before the first attempt that may have run. A lease counts from it.
 	SentAt time.Time

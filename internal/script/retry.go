@@ -23,7 +23,7 @@ import (
 func (r *Runner) Do(ctx context.Context, deadline time.Time, c Call) Reply {
 	bound, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	timeout := r.startTimeout(c.Keys[0], deadline, cancel)
+	timeout := r.startTimeout(&c, deadline, cancel)
 	defer timeout.stop()
 	var backoff Backoff
 	combined := Reply{SentAt: time.Now()} // the outcome of the attempts so far

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // ShortTimeout is the timeout of an inline command, and the least timeout of WithShortTimeout.
@@ -41,15 +43,20 @@ type callTimeout struct {
 	lastErr error
 }
 
-// startTimeout calls cancel with ErrCommandTimeout at the deadline of a call on key.
-func (r *Runner) startTimeout(key string, deadline time.Time, cancel context.CancelCauseFunc) *callTimeout {
+// startTimeout calls cancel with ErrCommandTimeout at the deadline of c.
+func (r *Runner) startTimeout(c *Call, deadline time.Time, cancel context.CancelCauseFunc) *callTimeout {
 	t, timeout := &callTimeout{}, time.Until(deadline)
+	key, outlastsPause := c.Keys[0], c.OutlastsPause
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.timer = time.AfterFunc(timeout, func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		if left := time.Until(r.Postpone(key, deadline, timeout, t.lastErr)); left > 0 && t.timer != nil {
+		end := r.Postpone(key, deadline, timeout, t.lastErr)
+		if outlastsPause {
+			end = task.Later(end, r.Outlast(key, deadline.Add(-timeout), timeout))
+		}
+		if left := time.Until(end); left > 0 && t.timer != nil {
 			t.timer.Reset(left)
 		} else {
 			cancel(ErrCommandTimeout)

@@ -57,6 +57,8 @@ type Server interface {
 	Need() int
 	// MayWait reports whether Need is positive, or may become so with the next grant.
 	MayWait() bool
+	// PausedAt returns when the server last answered a grant that didn't count because of a pause.
+	PausedAt() time.Time
 	// Err returns an ErrUnavailable if the latest command to the server has failed or is overdue, with no reply since, or if
 	// grants wait for a silent replica.
 	// Otherwise it returns nil. It explains a call that ends before a command of its own has failed.

@@ -1,6 +1,10 @@
 package throttle
 
-import "time"
+import (
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/task"
+)
 
 // burstTime is how much of its rate a bucket saves up, and how much it can owe.
 const burstTime = 200 * time.Millisecond
@@ -24,13 +28,6 @@ func (b *bucket) isEmpty(now time.Time) bool { return now.Before(b.nextAt) }
 // take removes a token, even from an empty bucket.
 func (b *bucket) take(now time.Time) {
 	if b.nextAt.Before(now.Add(burstTime)) {
-		b.nextAt = later(b.nextAt, now.Add(-burstTime)).Add(b.interval)
+		b.nextAt = task.Later(b.nextAt, now.Add(-burstTime)).Add(b.interval)
 	}
-}
-
-func later(a, b time.Time) time.Time {
-	if b.After(a) {
-		return b
-	}
-	return a
 }

@@ -21,6 +21,7 @@ type cause uint8
 const (
 	causeSlow cause = 1 << iota
 	causeHung
+	causeOutage
 )
 
 // episode is a period in which turns are queued.
@@ -30,6 +31,7 @@ type episode struct {
 	calls    int       // that were queued
 	reported int       // how many of those Config.OnQueued has got
 	logged   cause
+	outageAt time.Time // see Gate.Unserved; also the end of a silence of hungTime
 	// isTicking means that tick will run. Otherwise the episode only awaits a reply.
 	isTicking bool
 
@@ -90,12 +92,17 @@ func (g *Gate) logCauseLocked(now time.Time) {
 	e, repliedAt := &g.episode, g.progress.repliedAt
 	switch {
 	case now.Sub(e.began) < hungTime: // replies may have been on their way when the server hung
-	case g.inFlight > 0 && now.Sub(later(repliedAt, e.began)) >= hungTime && now.Sub(e.queuedAt) < hungTime:
+	case g.inFlight > 0 && now.Sub(task.Later(repliedAt, e.began)) >= hungTime && now.Sub(e.queuedAt) < hungTime:
 		if e.logged&causeHung == 0 {
 			g.cfg.Log.Warn("holdfast: Redis doesn't reply, so new calls are held back", "in_flight", g.inFlight, "queued", g.queue.len())
 		}
 		e.logged |= causeHung
-	case e.logged == 0 && repliedAt.After(e.began), e.logged&causeSlow == 0 && e.isOverloaded && now.Sub(repliedAt) < tickInterval:
+	case now.Sub(e.outageAt) < hungTime:
+		if e.logged&(causeHung|causeOutage) == 0 {
+			g.cfg.Log.Warn("holdfast: Redis is unavailable or grants are paused, so new calls are held back", "in_flight", g.inFlight, "queued", g.queue.len())
+		}
+		e.logged |= causeOutage
+	case e.logged == 0 && repliedAt.After(e.began) && e.outageAt.IsZero(), e.logged&causeSlow == 0 && e.isOverloaded && now.Sub(repliedAt) < tickInterval:
 		g.cfg.Log.Warn("holdfast: Redis is slower than the calls arrive, so new calls are held back; renewals and releases are not",
 			"in_flight", g.inFlight, "queued", g.queue.len())
 		e.logged |= causeSlow

@@ -103,7 +103,7 @@ func (g *Gate) arriveLocked(now time.Time, t *Turn) {
 // reopenIfCalmLocked opens the window if calls arrive below the rate, or if an overload is over.
 func (g *Gate) reopenIfCalmLocked(now time.Time) {
 	isBelowRate := g.cfg.Rate > 0 && now.Sub(g.aboveRateAt) > calmTime
-	if g.window.mode != open && (isBelowRate || now.Sub(later(g.fullAt, g.window.queuedAt)) > calmTime) {
+	if g.window.mode != open && (isBelowRate || now.Sub(task.Later(g.fullAt, g.window.queuedAt)) > calmTime) {
 		g.window.reopen()
 	}
 }
@@ -168,7 +168,7 @@ func (g *Gate) observeLocked(now time.Time, t *Turn, o Outcome) {
 	}
 	g.window.observe(now, sample{
 		load:     t.load,
-		latency:  now.Sub(later(t.startedAt, o.SentAt)),
+		latency:  now.Sub(task.Later(t.startedAt, o.SentAt)),
 		budget:   t.budget(now),
 		isMissed: t.work.hasGivenUp(now),
 		timedOut: o.Result == TimedOut,

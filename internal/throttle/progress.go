@@ -15,11 +15,21 @@ type progress struct {
 	notifyAt  time.Time // no Work.OnProgress is called before then
 }
 
+// Unserved records that the server has failed a command for a reason other than its speed. That only changes what is logged.
+func (g *Gate) Unserved(now time.Time) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.episode.outageAt = now
+}
+
 // Replied records a reply to any command, which took latency. It reports whether calls only wait for their turn, in
 // the gate or in an overloaded server. Such calls must not time out.
 func (g *Gate) Replied(now time.Time, latency time.Duration) (callsWait bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if e := &g.episode; !e.began.IsZero() && now.Sub(task.Later(e.began, g.progress.repliedAt)) >= hungTime {
+		e.outageAt = now
+	}
 	g.progress.repliedAt = now
 	g.endEpisodeIfOverLocked()
 	if watching := g.queue.watching; len(watching) > 0 && !now.Before(g.progress.notifyAt) {

@@ -22,6 +22,7 @@ type batch struct {
 	// isUrgent means that it takes no further commands, and leaves as soon as there is a connection.
 	isUrgent        bool
 	isInline        bool // see script.Call.Inline
+	isWakeup        bool // see wakeup.go
 	hasShortTimeout bool // see script.Runner.WithShortTimeout
 	// canceled, unless it is nil, is closed when the caller no longer wants its commands to be sent.
 	canceled <-chan struct{}

@@ -8,6 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/timeouts"
 )
 
@@ -186,9 +187,9 @@ func (s *server) open(forClass class, timeout time.Duration) {
 	c.opened(forClass, began, now, err)
 	switch {
 	case before[pool].idle > 0, after[pool].idle > 0 && err == nil:
-		c.growAt = later(c.growAt, began.Add(time.Millisecond))
+		c.growAt = task.Later(c.growAt, began.Add(time.Millisecond))
 	case err != nil && script.IsTimeout(mapConnectTimeout(err)):
-		c.growAt = later(c.growAt, began.Add(silentTime))
+		c.growAt = task.Later(c.growAt, began.Add(silentTime))
 		s.checkSentinelLocked(now, mapConnectTimeout(err))
 	case err != nil, after[pool].open <= before[pool].open: // the server refuses connections, so go-redis has tried the main pool
 		c.growAt, c.fallbackUntil = now.Add(silentTime), now.Add(silentTime)

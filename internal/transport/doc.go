@@ -71,6 +71,7 @@
 //	handshakes.go, discard.go      opening connections with TLS; closing idle ones
 //	replicas.go, replica_probe.go  what package replicas asks for: INFO and WAIT in a batch; probes
 //	replica_inquiry.go, sentinel_witnesses.go   asking a cluster or the sentinels about a silent replica
+//	wakeup.go                      waking a WAIT that sleeps, on a server with I/O threads
 //	health.go                      what recent commands say about a server
 //	time_reply.go                  telling a slow server from one that hangs, for Diagnose
 //	classify.go, refusal.go        what an error says; redact.go removes secrets from it

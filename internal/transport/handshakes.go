@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/timeouts"
 )
 
@@ -99,9 +100,9 @@ func (s *server) scheduleHandshakeLocked(now time.Time, b *batch) time.Time {
 	// The connection in use may be dead, so another is allowed sooner if a batch has had no reply for deadConnTime. In a
 	// storm that is true of every batch, so that happens only once in maxGrowthDelay.
 	unanswered := min(s.conns.silence(now), now.Sub(c.sentAt))
-	early := later(now.Add(deadConnTime-unanswered), h.earlyAt.Add(maxGrowthDelay))
+	early := task.Later(now.Add(deadConnTime-unanswered), h.earlyAt.Add(maxGrowthDelay))
 	if now.Before(h.slowAddAt) && !now.Before(early) {
 		h.earlyAt = now
 	}
-	return earlier(h.slowAddAt, early)
+	return task.Earlier(h.slowAddAt, early)
 }

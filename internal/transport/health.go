@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // health is what recent commands have shown about the connection to Redis.
@@ -93,6 +94,28 @@ func (s *server) repliedLocked(now time.Time, b *batch) {
 	}
 }
 
+// recordPause records that the server has answered a grant that doesn't count because of a pause.
+func (s *server) recordPause() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pausedAt = time.Now()
+	s.unservedLocked(s.pausedAt)
+}
+
+// PausedAt implements script.Server.
+func (s *server) PausedAt() time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.pausedAt
+}
+
+// unservedLocked keeps the gates from taking an outage for an overload.
+func (s *server) unservedLocked(now time.Time) {
+	for _, gate := range s.gates {
+		gate.Unserved(now)
+	}
+}
+
 func (s *server) lastMoved() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -103,12 +126,12 @@ func (s *server) lastMoved() time.Time {
 func (t *Transport) MovedAt(key string) time.Time {
 	at := t.defaultServer.lastMoved() // the call may be older than a cluster's topology
 	if key != "" {
-		return later(at, t.serverOf(key).lastMoved())
+		return task.Later(at, t.serverOf(key).lastMoved())
 	}
 	t.nodesMu.Lock()
 	defer t.nodesMu.Unlock()
 	for _, s := range t.nodes {
-		at = later(at, s.lastMoved())
+		at = task.Later(at, s.lastMoved())
 	}
 	return at
 }

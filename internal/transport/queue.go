@@ -210,6 +210,7 @@ func (s *server) startLocked(now time.Time, b *batch, r route) {
 	c.callers += len(b.followers) + 1
 	b.route, b.sentAt = r, now
 	s.conns.take(b)
+	s.scheduleWakeupLocked(b)
 	if !b.isUrgent {
 		c.spaced++
 		c.sentAt = now
@@ -238,12 +239,15 @@ func (s *server) finish(b *batch) {
 	if !b.hasShortTimeout {
 		s.checkSentinelLocked(now, err)
 	}
-	if err == nil {
+	if err == nil && !b.isWakeup {
 		c.latestRoundTrip = now.Sub(b.sentAt)
 		c.roundTrip = script.NextRoundTrip(c.roundTrip, c.latestRoundTrip)
 		s.conns.handshakes.replied(now, c, s.batches.inFlight()+s.batches.waiting() == 0)
 		s.settleAfterStallLocked(now, c.latestRoundTrip)
 		s.repliedLocked(now, b)
+	}
+	if err != nil && classify(err) != rejected && !script.IsTimeout(err) {
+		s.unservedLocked(now)
 	}
 	s.conns.hasFailed = err != nil && !IsReply(err)
 	if !s.conns.hasFailed {

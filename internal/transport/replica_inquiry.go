@@ -95,7 +95,7 @@ func (t *Transport) inquire(ctx context.Context, s *server, key string) {
 // isStillShort probes s, and reports whether too few replicas acknowledge that. A server that refuses the probe counts as short.
 func (t *Transport) isStillShort(ctx context.Context, s *server, key string) bool {
 	need, sentAt := s.Need(), time.Now()
-	acks, err := t.sendProbe(ctx, s, key, need, t.cfg.waitTimeout()/2)
+	acks, err := t.sendProbe(ctx, s, key, &replication{need: need, timeout: t.cfg.waitTimeout() / 2})
 	switch {
 	case err != nil:
 		return mayConcernCommand(err)

@@ -40,7 +40,7 @@ func (t *Transport) probeFirst(ctx context.Context, s *server, key string) error
 // probe sends a probe, and tells the rule its outcome. It returns an error if that shows nothing.
 func (t *Transport) probe(ctx context.Context, s *server, key string, need int) error {
 	// A replica counts only if it needs half of a grant's timeout, so that one near the limit doesn't come and go.
-	acks, err := t.sendProbe(ctx, s, key, need, t.cfg.waitTimeout()/2)
+	acks, err := t.sendProbe(ctx, s, key, &replication{need: need, timeout: t.cfg.waitTimeout() / 2})
 	switch {
 	case err == nil:
 		s.rule.OnProbe(time.Now(), acks)
@@ -61,22 +61,33 @@ type errProbeFailed struct{ cause error }
 
 func (e errProbeFailed) Error() string { return "counting the replicas: " + e.cause.Error() }
 
-// sendProbe writes next to key, and returns how many replicas acknowledge that within the timeout.
-func (t *Transport) sendProbe(ctx context.Context, s *server, key string, need int, timeout time.Duration) (acks int, err error) {
+// sendProbe writes next to key, and returns how many replicas acknowledge that within the timeout of r.
+func (t *Transport) sendProbe(ctx context.Context, s *server, key string, r *replication) (acks int, err error) {
 	call := script.NewCall(probeScript, []string{keys.Private(key, "probe")})
 	cmd := t.commandOf(ctx, &call, probeScript.Text(false), true)
 	b := &batch{class: replicated, isUrgent: true, needsNode: true, key: key, cmds: []redis.Cmder{cmd}}
-	b.replication = &replication{need: need, timeout: timeout, isProbe: true}
+	b.replication, r.isProbe = r, true
 	got := t.sendBatch(ctx, s, key, b).outcomeOf(cmd)
 	return b.replication.acks, got.err
 }
 
+// A ReplicaTiming is the outcome of TimeReplicas.
+type ReplicaTiming struct {
+	Acks int
+	Took time.Duration
+	// Behind has the addresses of the replicas that hadn't acknowledged by then, if INFO shows them.
+	Behind []string
+}
+
 // TimeReplicas returns how many replicas of the server of key acknowledge a write, and how long that takes. It waits for at
 // most need of them, and as long as a grant does.
-func (t *Transport) TimeReplicas(ctx context.Context, key string, need int) (acks int, took time.Duration, err error) {
-	began := time.Now()
-	acks, err = t.sendProbe(ctx, t.serverOf(key), key, need, t.cfg.waitTimeout())
-	return acks, time.Since(began), err
+func (t *Transport) TimeReplicas(ctx context.Context, key string, need int) (timing ReplicaTiming, err error) {
+	began, r := time.Now(), &replication{need: need, timeout: t.cfg.waitTimeout(), countAfter: countCommand(ctx)}
+	timing.Acks, err = t.sendProbe(ctx, t.serverOf(key), key, r)
+	timing.Took = time.Since(began)
+	count, _ := replicas.ParseCount(r.countAfter.Val()) // without it, no replica is named
+	_, timing.Behind = count.Split(timing.Acks)
+	return timing, err
 }
 
 // shownReplicas returns how many replicas of s the sentinels or the slot map show, or 0 if they can't be asked.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -78,6 +79,8 @@ type replication struct {
 	need    int
 	timeout time.Duration
 	isProbe bool // need and timeout are its own, and the rule gets its outcome from probe
+	// countAfter, unless it is nil, follows the WAIT of a probe.
+	countAfter *redis.StringCmd
 
 	sentAt time.Time
 	acks   int
@@ -92,7 +95,7 @@ func (t *Transport) execReplicated(ctx context.Context, pipe redis.Pipeliner, s 
 	r, cmds := b.replication, b.cmds
 	r.server, r.sentAt = s, time.Now()
 	followsRule := s.rule != nil && !r.isProbe
-	var count *redis.StringCmd
+	var count, about *redis.StringCmd
 	if followsRule {
 		plan := s.rule.Plan(r.sentAt)
 		if b.class == replicated { // a plain batch may have releases, which must not wait
@@ -103,13 +106,24 @@ func (t *Transport) execReplicated(ctx context.Context, pipe redis.Pipeliner, s 
 			cmds = append(cmds, count)
 		}
 	}
+	if (count != nil || r.need > 0) && !s.isDescribed.Load() {
+		about = redis.NewStringCmd(ctx, "info", "server")
+		cmds = append(cmds, about)
+	}
 	var wait *redis.IntCmd
 	if r.need > 0 {
 		// WAIT covers all earlier writes of its connection. A timeout of 0 would wait forever.
 		wait = redis.NewIntCmd(ctx, "wait", r.need, max(r.timeout.Milliseconds(), 1))
 		cmds = append(cmds, wait)
 	}
+	if r.countAfter != nil {
+		cmds = append(cmds, r.countAfter)
+	}
 	exec(ctx, pipe, cmds)
+	if about != nil && (about.Val() != "" || mayConcernCommand(about.Err())) {
+		s.isDescribed.Store(true)
+		s.wakeups.areNeeded.Store(strings.Contains(about.Val(), "io_threads_active:1"))
+	}
 	if wait != nil {
 		r.record(wait)
 	}
@@ -177,7 +191,7 @@ func (t *Transport) awaitCount(ctx context.Context, c *script.Call, got *outcome
 		return false
 	}
 	switch status := r.server.rule.Status(); {
-	case status.State != replicas.Uncounted:
+	case status.State != replicas.Uncounted, status.IsActiveReplica:
 	case status.IsHidden:
 		began := time.Now()
 		got.err = t.probeFirst(ctx, r.server, c.Keys[0])
@@ -204,11 +218,21 @@ func (t *Transport) confirmGrant(reply *script.Reply, r *replication) {
 	if reply.Err = r.grantError(); reply.Err == nil {
 		return
 	}
-	reply.MaybeRan, reply.Unconfirmed = true, t.cfg.Replicas.Mode == FixedReplicas
-	if reply.Unconfirmed { // the rule's inquiry does this for other clients
-		t.followPrimary(r.server)
+	reply.MaybeRan = true
+	switch {
+	case t.cfg.Replicas.Mode == FixedReplicas:
+		reply.Unconfirmed = true
+		t.followPrimary(r.server) // the rule's inquiry does this for other clients
+	case errors.Is(reply.Err, ErrActiveReplica):
+		reply.Unconfirmed, reply.IsRejected, reply.PartiallyRan = true, true, true
+	default:
+		r.server.recordPause()
 	}
 }
+
+// ErrActiveReplica is the error of a grant on a server that is a replica, and accepts writes all the same.
+var ErrActiveReplica = fmt.Errorf("%w: the server is an active replica, and two such nodes can both grant a lock; "+
+	"use a primary with ordinary replicas, or pass WithoutReplicas to accept that", errs.ErrDenied)
 
 // grantError returns why a grant doesn't count, or nil if enough replicas have acknowledged it.
 func (r *replication) grantError() error {
@@ -218,6 +242,9 @@ func (r *replication) grantError() error {
 	}
 	if rule == nil {
 		return nil
+	}
+	if rule.Status().IsActiveReplica {
+		return ErrActiveReplica
 	}
 	if r.need > 0 {
 		rule.OnAcknowledged(r.acks, r.sentAt)

@@ -22,17 +22,17 @@ const (
 	roleHidden       // the server or proxy doesn't tell
 )
 
-// replicaError stands in for the READONLY reply that a replica didn't give.
-type replicaError string
+// standInReply stands in for an error reply that a server didn't give.
+type standInReply string
 
-func (e replicaError) Error() string { return string(e) }
+func (e standInReply) Error() string { return string(e) }
 
 // RedisError implements redis.Error.
-func (replicaError) RedisError() {}
+func (standInReply) RedisError() {}
 
 const (
-	errReplica = replicaError("READONLY the server is a replica")
-	errDemoted = replicaError("READONLY the server has become a replica, and its data may be stale")
+	errReplica = standInReply("READONLY the server is a replica")
+	errDemoted = standInReply("READONLY the server has become a replica, and its data may be stale")
 )
 
 func (t *Transport) knownRole() role { return role(t.role.Load()) }

@@ -1,6 +1,10 @@
 package transport
 
-import "time"
+import (
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/task"
+)
 
 // route is how a batch gets its connection.
 type route struct {
@@ -109,7 +113,7 @@ func (s *server) requestRouteLocked(now time.Time, b *batch, hasFollowers bool) 
 	}
 	if choice.route.opens {
 		if at := s.openAtLocked(now, b); now.Before(at) {
-			s.dispatchAtLocked(now, earlier(at, now.Add(lateConnInterval)))
+			s.dispatchAtLocked(now, task.Earlier(at, now.Add(lateConnInterval)))
 			return route{}, false
 		}
 	}

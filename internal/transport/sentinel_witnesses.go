@@ -93,7 +93,19 @@ func (s *Sentinels) Ask(ctx context.Context, sentinel *redis.SentinelClient) (re
 	primary, err := sentinel.Master(ctx, s.Master).Result()
 	view := replicas.ParseView(askedAt, primary, peers)
 	s.remember(view.Peers) // even if only the second command is denied
+	if err == nil && primary["last-ok-ping-reply"] == "" {
+		err = errNoPings
+	}
 	return view, err
+}
+
+// errNoPings stands in for the refusal of a service that only imitates a sentinel, as that of Redis Software does.
+const errNoPings = standInReply("ERR SENTINEL MASTER doesn't say when the primary last replied")
+
+// IsNoWitness reports whether an error of Sentinels.Ask says that this sentinel will never give a view. Services word that
+// in many ways. A sentinel that doesn't know the master may be that of another deployment, or may have been reset.
+func IsNoWitness(err error) bool {
+	return mayConcernCommand(err) && !isUpstreamOutage(err) && !hasReplyPrefix(err, "ERR No such master")
 }
 
 // connect returns a client for one sentinel. It is closed when ctx ends, which interrupts a read, or by disconnect.
@@ -195,7 +207,7 @@ func (p *sentinelPoll) judge(context.Context) replicas.Judge {
 		if a.err == nil && time.Since(a.at) < answerLifetime {
 			views[addr] = a.view
 		}
-		isRefused = isRefused || Unsupported(a.err, "sentinel")
+		isRefused = isRefused || IsNoWitness(a.err)
 	}
 	if isRefused && len(views) == 0 {
 		return nil

@@ -33,6 +33,7 @@ type server struct {
 
 	stop func() bool // lets the server be collected before the client is closed
 
+	isDescribed    atomic.Bool // it has answered or refused INFO server
 	discards       discards
 	isMainPoolBusy atomic.Bool           // when the latest batch left, the application was using all its connections
 	lastErr        atomic.Pointer[error] // see Err
@@ -43,6 +44,8 @@ type server struct {
 	conns     conns
 	following following
 	movedAt   time.Time // of the last reply that arrived while others waited for their turn
+	pausedAt  time.Time // see PausedAt
+	wakeups   wakeups
 	// reloadedAt is when the server's silence last caused a reload of the slot map.
 	reloadedAt time.Time
 	timer      *time.Timer
@@ -131,17 +134,3 @@ func (s *server) onTimer() {
 }
 
 func (s *server) isClosed() bool { return task.IsClosed(s.cfg.Tasks.Done()) }
-
-func later(a, b time.Time) time.Time {
-	if b.After(a) {
-		return b
-	}
-	return a
-}
-
-func earlier(a, b time.Time) time.Time {
-	if b.Before(a) {
-		return b
-	}
-	return a
-}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/timeouts"
 )
 
@@ -50,9 +51,9 @@ func (s *server) reloadIfSilentLocked(now time.Time) {
 	if s.reloadSlots == nil || s.conns.silentSince.IsZero() || s.batches.inFlight()+s.batches.waiting() == 0 || s.isClosed() {
 		return
 	}
-	if now.Sub(later(s.conns.silentSince, s.reloadedAt)) >= timeouts.Connect {
+	if now.Sub(task.Later(s.conns.silentSince, s.reloadedAt)) >= timeouts.Connect {
 		s.reloadedAt = now
 		s.reloadSlots()
 	}
-	s.dispatchAtLocked(now, later(s.conns.silentSince, s.reloadedAt).Add(timeouts.Connect))
+	s.dispatchAtLocked(now, task.Later(s.conns.silentSince, s.reloadedAt).Add(timeouts.Connect))
 }

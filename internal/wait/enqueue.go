@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
@@ -57,7 +58,7 @@ func (l *Loop) Enqueue(ctx context.Context, r Request) (Grant, error) {
 	case r.Blocking:
 		l.block(ctx, w, nil)
 	case r.isSingleAttempt():
-		l.awaitReply(ctx, w, start.Add(l.CommandTimeout))
+		l.awaitReply(ctx, w, start)
 	case !l.block(ctx, w, time.After(r.Wait)):
 		l.awaitLastAttempt(ctx, w, start, l.timeOut(w))
 	}
@@ -81,10 +82,11 @@ func (l *Loop) block(ctx context.Context, w *waiter, timeout <-chan time.Time) b
 	return true
 }
 
-// awaitReply is block for a single attempt, whose command timeout ends at the given time.
-func (l *Loop) awaitReply(ctx context.Context, w *waiter, overdue time.Time) {
-	for !l.block(ctx, w, time.After(time.Until(overdue))) {
-		if overdue = w.Sender.Postpone(overdue); !overdue.After(time.Now()) {
+// awaitReply is block for a single attempt, which ends at its command timeout.
+func (l *Loop) awaitReply(ctx context.Context, w *waiter, start time.Time) {
+	for overdue := start.Add(l.CommandTimeout); !l.block(ctx, w, time.After(time.Until(overdue))); {
+		overdue = task.Later(w.Sender.Postpone(overdue), w.Sender.Outlast(start))
+		if !overdue.After(time.Now()) {
 			return
 		}
 	}

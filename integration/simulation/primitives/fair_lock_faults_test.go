@@ -31,7 +31,7 @@ func TestFairCancelBeforeTheReplyLeavesNothing(t *testing.T) {
 		cancel()
 		require.ErrorIs(s, w.result(), context.Canceled)
 		close(reply)
-		time.Sleep(2 * bubble.RoundTrip)
+		time.Sleep(2*bubble.RoundTrip + bubble.RoundTrip/10) // with the jitter of the link
 		require.Empty(s, tickets(s))
 		channels, err := redistest.Channels(s.Ctx, s.Admin, "{"+lockName+"}")
 		require.NoError(s, err)

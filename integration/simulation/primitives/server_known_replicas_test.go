@@ -115,28 +115,6 @@ func TestIdleClientKeepsAReplicaThatIsBack(t *testing.T) {
 	})
 }
 
-func TestCloseDuringAPauseReturnsThePermits(t *testing.T) {
-	play(t, func(s scene) {
-		replica, c := s.Servers[0].AddReplica(bubble.Instant), s.client("app")
-		require.True(s, must(c.Semaphore("n").TrySetPermits(s.Ctx, 2)))
-		require.NoError(s, c.Lock("before").Do(s.Ctx, nothing))
-		replica.CutOff()
-		require.Error(s, c.Semaphore("n").Acquire(s.timeout(100*time.Millisecond), 1))
-		require.NoError(s, c.Close())
-		require.EqualValues(s, 2, must(s.Connect().Semaphore("n").Available(s.Ctx)))
-	})
-}
-
-func TestRepliesWithoutAnAcknowledgmentDoNotProlongShutdown(t *testing.T) {
-	play(t, func(s scene) {
-		replica, c := s.Servers[0].AddReplica(bubble.Instant), s.client("app", holdfast.WithCommandTimeout(time.Second))
-		require.NoError(s, c.Lock("before").Do(s.Ctx, nothing))
-		replica.CutOff()
-		require.Error(s, c.Semaphore("n").WithDefault(1).Acquire(s.timeout(100*time.Millisecond), 1))
-		require.ErrorIs(s, c.Shutdown(s.Ctx), holdfast.ErrUncertain, "it doesn't wait until the replica is given up")
-	})
-}
-
 // breaker is a hook that blocks pipelines while it is open, as a circuit breaker does.
 type breaker struct {
 	redistest.CommandCounter
@@ -210,7 +188,8 @@ func TestDiagnoseReportsAFarOrSilentReplica(t *testing.T) {
 		}
 		require.Equal(s, holdfast.CheckOK, diagnose().Status)
 		replica.SetLag(80 * time.Millisecond)
-		require.Contains(s, diagnose().Detail, "a replica is far away: each grant waits 80ms")
+		require.Contains(s, diagnose().Detail, "a replica is far away (127.0.0.1:6380): each grant waits 80ms")
+		require.NotContains(s, diagnose().Advice, "WithReplicas")
 		replica.CutOff()
 		require.Contains(s, diagnose().Detail, "only 0 of 1 acknowledged")
 	})

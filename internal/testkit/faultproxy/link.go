@@ -298,7 +298,7 @@ func (l *link) queueReply(v value) {
 	case holdReply:
 		out.until = r.fault.rule.Do.until
 	case replaceReply:
-		out.raw = errorReply(r.fault.rule.Do.text)
+		out.raw = []byte(r.fault.rule.Do.rewrite(string(v.raw)))
 	}
 	if !l.silent {
 		l.replies.push(out)

@@ -81,6 +81,8 @@ type Action struct {
 	delay time.Duration
 	until <-chan struct{}
 	text  string
+	// rewrite changes a reply in its wire format.
+	rewrite func(raw string) string
 }
 
 // The actions without a parameter.
@@ -117,7 +119,31 @@ func Refusal(text string) Action { return Action{kind: rejectRequest, text: text
 
 // Misreport forwards the request and replaces its reply with the given error, as a proxy does that times out on a
 // command that has run.
-func Misreport(text string) Action { return Action{kind: replaceReply, text: text} }
+func Misreport(text string) Action {
+	return Rewrite(func(string) string { return string(errorReply(text)) })
+}
+
+// Rewrite forwards the request and passes its reply, in the wire format, through f. It imitates another kind of server.
+func Rewrite(f func(raw string) string) Action { return Action{kind: replaceReply, rewrite: f} }
+
+// RewriteText is Rewrite for a reply that is one string, such as that of INFO. Other replies pass unchanged.
+func RewriteText(f func(text string) string) Action {
+	return Rewrite(func(raw string) string {
+		_, text, _ := strings.Cut(raw, "\r\n")
+		if text == "" || raw[0] != '$' && raw[0] != '=' {
+			return raw
+		}
+		text = f(strings.TrimPrefix(strings.TrimSuffix(text, "\r\n"), "txt:"))
+		return fmt.Sprintf("$%d\r\n%s\r\n", len(text), text)
+	})
+}
+
+// Subcommand matches a command by its first two words, in any case.
+func Subcommand(name, sub string) Match {
+	return func(cmd []string) bool {
+		return len(cmd) > 1 && strings.EqualFold(cmd[0], name) && strings.EqualFold(cmd[1], sub)
+	}
+}
 
 // Rule selects requests and the fault to inject for them.
 type Rule struct {
