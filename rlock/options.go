@@ -58,7 +58,8 @@ func Lease(d time.Duration) Option { return hold.Lease(d) }
 // the reservation to end and then runs the job again.
 //
 // A call that doesn't wait accepts no grant once both the command timeout and d have passed, because another process may have
-// run the job by then. It returns ErrUnavailable instead.
+// run the job by then. It returns ErrUnavailable instead. A failover can delay a grant by up to three command timeouts, so allow
+// for those instead of one if the clocks differ by seconds.
 //
 // If d is below the command timeout, a call that doesn't wait may retry early when its first attempt gets no reply. If
 // that first attempt was only delayed, and reaches Redis after the reservation has ended, it can keep the lock busy for

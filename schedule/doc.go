@@ -44,7 +44,7 @@
 // A lock only keeps a job from running twice, and these cases need care:
 //
 //   - Clock skew. The lock stays reserved for a minimum time from the start of the job. Set [AtLeast] if your skew
-//     exceeds 6 s, or if a job runs more often than every 10 s.
+//     exceeds 6 s, or if a job runs more often than every 10 s. A failover that delays the lock uses up that tolerance.
 //   - gocron's DurationJob and robfig's @every count from the start of each process. Use a cron expression, or
 //     gocron.WithStartAt.
 //   - Both libraries use the machine's zone, and skip or repeat a job when the clocks change. Start the expression with

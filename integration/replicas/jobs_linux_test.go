@@ -20,11 +20,11 @@ import (
 	"github.com/holdfast-go/holdfast/schedule"
 )
 
-// With six primaries and the default node timeout, the pause often exceeds the command timeout.
+// With six primaries and a node timeout of 10 s, the pause often exceeds the command timeout.
 func TestJobRunsOnceInThePauseOfALargeCluster(t *testing.T) {
 	t.Parallel()
 	const jobs, processes = 24, 3
-	cluster := redistest.StartCluster(t, 6, "--cluster-node-timeout", "15000")
+	cluster := redistest.StartCluster(t, 6, "--cluster-node-timeout", "10000")
 	replica := cluster.StartReplica(t, cluster.Owner(t, keys.Slot(tag)))
 	var clients [jobs * processes]*holdfast.Client
 	for i := range clients {

@@ -97,7 +97,7 @@ func (c checkup) checkReplicaRule(ctx context.Context, node redis.UniversalClien
 	case online == 0:
 		return passed(Replicas, "none connected")
 	}
-	check := c.timeReplicas(ctx, key, online).withUncheckedReplicas()
+	check := c.timeReplicas(ctx, key, online)
 	if c.svc.Runner.IsCluster {
 		if _, err := c.ask(ctx, node, "cluster", "nodes"); transport.LacksPermission(err, "cluster") {
 			check.addWarning(advised(Replicas, "CLUSTER NODES is denied"+withoutProof, "grant +cluster|nodes"))
@@ -105,7 +105,7 @@ func (c checkup) checkReplicaRule(ctx context.Context, node redis.UniversalClien
 	} else if c.sentinels == nil { // no warning, because a managed server has no sentinels to ask
 		check.addNote("the client can't ask sentinels"+withoutProof, "if the server has sentinels, pass a redis+sentinel:// URL to Open")
 	}
-	return check
+	return check.withUncheckedReplicas()
 }
 
 // ask sends a command to node.

@@ -21,9 +21,8 @@ var (
 	errBadToken    = errors.New("no fencing token")
 )
 
-// errGrantedLate is the error of a call whose grant has come after request.lastGrantAt.
-var errGrantedLate = fmt.Errorf("%w: the grant came after both the command timeout and the time of AtLeast, so the work may have run elsewhere; it is released",
-	errs.ErrUnavailable)
+// errTooLate is the error of a call that has no grant by request.lastGrantAt.
+var errTooLate = fmt.Errorf("%w: both the command timeout and the time of AtLeast have passed, so the work may have run elsewhere", errs.ErrUnavailable)
 
 // backoffPanic carries a panic of the user's Backoff to the caller's goroutine.
 type backoffPanic struct{ value any }

@@ -87,6 +87,10 @@ func (l *Lock) newRequest(ctx context.Context, site hold.CallSite, opts []hold.O
 	work := wait.WorkOf(ctx, now, o.Wait)
 	work.Until = task.Sooner(work.Until, o.CallEnd)
 	work.Continues = o.Continues
+	var waitEnd time.Time
+	if o.CallBegan.IsZero() {
+		waitEnd = o.CallEnd
+	}
 	return request{
 		kind:            l.kind,
 		scope:           *scope,
@@ -100,6 +104,7 @@ func (l *Lock) newRequest(ctx context.Context, site hold.CallSite, opts []hold.O
 		blocks:          o.Waits(blocking),
 		start:           now,
 		callBegan:       cmp.Or(o.CallBegan, now),
+		callWaitEnd:     waitEnd,
 		deadline:        sched.DeadlineOf(ctx, now, o.UseBy),
 		work:            work,
 		role:            o.Role,
@@ -128,6 +133,9 @@ func (e *entry) submit(req *request, sendAndUnlock func(*entry)) (*grant, *waite
 	parent, grantable, err := e.canGrantLocked(&req.scope, req.kind.Mode)
 	if !grantable {
 		e.requestCheckLocked(now)
+	}
+	if err == nil && req.isTooLate(now, e.svc.CommandTimeout) { // a later member of a multi lock
+		err = e.wrapError("lock", errTooLate)
 	}
 	if err == nil {
 		err = e.checkAdmissionLocked(now, req, parent, grantable)
@@ -162,7 +170,7 @@ func (e *entry) waitForGrant(ctx context.Context, w *waiter) (*grant, error) {
 	var timeout <-chan time.Time
 	switch waited := time.Since(w.req.start); {
 	case !w.req.blocks:
-		timeout = time.After(e.svc.CommandTimeout - waited)
+		timeout = time.After(time.Until(task.Sooner(w.req.start.Add(e.svc.CommandTimeout), w.req.lastGrantAt(e.svc.CommandTimeout))))
 	case w.req.maxWait > 0:
 		timeout = time.After(w.req.maxWait - waited)
 	}
@@ -217,7 +225,7 @@ func (e *entry) timeOutWaiter(w *waiter) (extra time.Duration, err error) {
 
 // tryEndLocked returns when a call that doesn't wait ends, if a burst or a pause has postponed its timeout.
 func (e *entry) tryEndLocked(now time.Time, req *request) time.Time {
-	inPause := task.Earlier(e.svc.Outlast(e.id.key, req.callBegan), req.work.Until)
+	inPause := task.Sooner(req.callWaitEnd, e.svc.Outlast(e.id.key, req.callBegan))
 	return task.Sooner(task.Later(e.postponeLocked(now), inPause), req.lastGrantAt(e.svc.CommandTimeout))
 }
 

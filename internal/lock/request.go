@@ -29,6 +29,7 @@ type request struct {
 	blocks          bool // it waits if the lock is busy
 	start           time.Time
 	callBegan       time.Time      // start, or that of its multi lock or quorum if that doesn't wait
+	callWaitEnd     time.Time      // when its multi lock or quorum gives up, if that waits; otherwise zero
 	deadline        sched.Deadline // of its context
 	work            throttle.Work
 	callSite        hold.CallSite
@@ -65,6 +66,11 @@ func (r *request) lastGrantAt(commandTimeout time.Duration) time.Time {
 		return time.Time{}
 	}
 	return r.callBegan.Add(max(commandTimeout, r.minHold))
+}
+
+func (r *request) isTooLate(now time.Time, commandTimeout time.Duration) bool {
+	last := r.lastGrantAt(commandTimeout)
+	return !last.IsZero() && now.After(last)
 }
 
 // hasSameTerms reports whether an acquire that was sent for r serves other just as well.

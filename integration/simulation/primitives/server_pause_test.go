@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
@@ -70,6 +71,18 @@ func TestCallThatDoesNotWaitEndsAfterThreeCommandTimeouts(t *testing.T) {
 		c, began := s.withSilentReplica(holdfast.WithCommandTimeout(timeout)), time.Now()
 		require.ErrorContains(s, try(s.Ctx, c, "n"), replicaIsSilent)
 		s.RequireElapsed(began, 3*timeout, 2, "the call returned")
+	})
+}
+
+func TestDeadlineEndsACallThatOutlastsAPause(t *testing.T) {
+	playEach(t, 1, tries, func(s scene, try grantCall) {
+		c := s.withSilentReplica(holdfast.WithCommandTimeout(time.Second))
+		var calls sync.WaitGroup
+		for i := range 10 { // the call's own timer must not race with the deadline
+			ctx := s.timeout(1200 * time.Millisecond)
+			calls.Go(func() { assert.ErrorIs(s, try(ctx, c, fmt.Sprint("n", i)), context.DeadlineExceeded) })
+		}
+		calls.Wait()
 	})
 }
 
@@ -155,8 +168,7 @@ func TestPauseIsNotLoggedAsASlowServer(t *testing.T) {
 	})
 }
 
-// wakesWait imitates Redis 8.6 and 8.8 with I/O threads, where WAIT sleeps until the server's next event. It returns the rule
-// that counts the PINGs.
+// wakesWait makes INFO server say info, and returns the rule that counts the PINGs.
 func wakesWait(proxy *faultproxy.Proxy, info string) *faultproxy.Fault {
 	proxy.Add(faultproxy.Rule{Match: faultproxy.Subcommand("info", "server"), Do: faultproxy.Rewrite(func(string) string {
 		return fmt.Sprintf("$%d\r\n%s\r\n", len(info), info)
