@@ -185,13 +185,18 @@ func (s *Services) Abandon() {
 const LeaveTimeout = time.Second
 
 // LeaveQueues blocks until the tickets of canceled waiters are removed and all offers are followed up, because other
-// clients rely on both. It gives up when ctx is canceled or at the deadline, and waits only a few round trips for a reply.
+// clients rely on both. It gives up when ctx is canceled or at the deadline, and waits only a few round trips for a reply,
+// unless permits could be lost.
 func (s *Services) LeaveQueues(ctx context.Context, deadline time.Time) {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	for ctx.Err() == nil {
 		wasFollowingUp := s.Scheduler.FollowingUp() != nil
-		s.WaitIdle(ctx, s.Runner.GraceTime())
+		patience := s.Runner.GraceTime()
+		if s.Numbered.IsSending() { // an undo may have to wait for a WAIT and its connection, and a new one may not be had
+			patience = LeaveTimeout
+		}
+		s.WaitIdle(ctx, patience)
 		finished := s.Scheduler.FollowingUp()
 		if finished == nil && !wasFollowingUp {
 			return

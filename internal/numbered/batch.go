@@ -34,6 +34,18 @@ func (c *Client) Submit(b Batch) bool {
 	return q != nil
 }
 
+// IsSending reports whether any operation is queued or in flight.
+func (c *Client) IsSending() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, q := range c.queues {
+		if q.running {
+			return true
+		}
+	}
+	return false
+}
+
 // LastError returns the error of the last attempt to send a command on the target's key, or nil.
 func (c *Client) LastError(t *Target) error {
 	c.mu.Lock()
