@@ -108,7 +108,7 @@ func (e *entry) errWaitEndedLocked(now time.Time, w *waiter, cancelErr error) er
 	case failure != nil:
 		return e.wrapError("lock", failure)
 	}
-	if err := e.svc.Runner.SilentReplica(e.id.key); err != nil {
+	if err := e.svc.Runner.Paused(e.id.key); err != nil {
 		return e.wrapError("lock", err)
 	}
 	return fmt.Errorf("%w: lock %s: the wait timed out without a reply", errs.ErrUnavailable, errs.Quote(e.name))
@@ -120,7 +120,7 @@ func (e *entry) errUnconfirmedLocked(op string, cancelErr error) error {
 	cause := fmt.Errorf("%w within %v", errs.ErrUnavailable, e.svc.CommandTimeout)
 	if e.active != nil && e.active.retry.lastErr != nil {
 		cause = e.active.retry.lastErr
-	} else if err := e.svc.Runner.SilentReplica(e.id.key); err != nil {
+	} else if err := e.svc.Runner.Paused(e.id.key); err != nil {
 		cause = err
 	} else if cancelErr != nil {
 		cause = fmt.Errorf("%w, or slower than the context allowed", errs.ErrUnavailable)

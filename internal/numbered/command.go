@@ -42,7 +42,7 @@ func (q *queue) send(turn *throttle.Turn, ops []*pendingOp, batches []Batch) boo
 		}
 		rec, ok := parseRecord(reply.Val)
 		closed := q.client.cfg.Tasks.Context().Err() != nil
-		isPaused := ok && errors.Is(reply.Err, script.ErrSilentReplica)
+		isPaused := ok && errors.Is(reply.Err, script.ErrPaused)
 		if isPaused && c.wanted() && !passed(c.sentAt, q.client.recordTTL) && c.awaitRetryInPause(&reply) {
 			continue
 		}

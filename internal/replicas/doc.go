@@ -24,8 +24,14 @@
 //	any → Off             the server has no WAIT; or it refuses the probe, and nothing shows a replica
 //	Off → Steady          a later probe works
 //
-// rule.go has the states and the counts, lower.go leaves Doubting, raise.go has the probes, and relapses.go keeps a replica
-// that fails again and again from costing a pause each time.
+// # Use
+//
+// [Rule.Plan] says what a batch must carry. [Rule.Observe] takes all that the batch has shown, and returns the work that is due:
+// a [Probe] or an [Inquiry]. Only those values can report their outcomes, so the caller has no order to get wrong. [Rule.Admit]
+// says whether the batch's grants count.
+//
+// rule.go has the states and the counts, and batch.go applies a batch. inquiry.go and lower.go leave Doubting, raise.go has the
+// probes, and relapses.go keeps a replica that fails again and again from costing a pause each time.
 //
 // # Simpler rules that give two holders
 //

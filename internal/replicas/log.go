@@ -27,14 +27,22 @@ func (r *Rule) logOff(cause error) {
 		"cause", cause, "advice", "allow this user WAIT and INFO, or pass WithoutReplicas")
 }
 
-// LongPause is the duration from which a pause is logged.
-const LongPause = 10 * time.Second
+// longPause is the duration from which a pause is logged.
+const longPause = 10 * time.Second
 
-// LogLongPause logs why the witnesses don't let the rule give up on a replica.
-func (r *Rule) LogLongPause(verdict Verdict) {
+// logIfLong logs once why the witnesses don't let the rule give up on a replica.
+func (q *Inquiry) logIfLong(now time.Time, judge Judge) {
+	if q.isLogged || now.Sub(q.began) < longPause {
+		return
+	}
+	verdict := judge(q.began)
+	if verdict > Replaced {
+		return
+	}
+	q.isLogged = true
 	cause := "too few sentinels, or primaries of the cluster, have heard from the primary"
 	if verdict == Replaced {
 		cause = "a failover is in progress, or another primary is named"
 	}
-	r.log.WarnContext(repeat.Usually(), "holdfast: a replica is silent and can't be given up, so nothing is granted or renewed", "cause", cause)
+	q.rule.log.WarnContext(repeat.Usually(), "holdfast: a replica is silent and can't be given up, so nothing is granted or renewed", "cause", cause)
 }

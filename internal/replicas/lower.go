@@ -39,7 +39,7 @@ const (
 	// staleTime is the age from which a shortfall must be seen again before it lowers the need. Under load that happens with
 	// each WAIT that times out.
 	staleTime = MaxWait + MaxWait/2
-	// relapseTime is how long a doubt may outlast its latest shortfall, although grants are acknowledged. See OnAcknowledged.
+	// relapseTime is how long a doubt may outlast its latest shortfall, although grants are acknowledged. See onAcknowledgedLocked.
 	relapseTime = 3 * time.Second
 	// stallTime is the duration of a WAIT from which the primary itself must have stalled. Redis ends a WAIT up to 100 ms late.
 	stallTime = MaxWait + 200*time.Millisecond
@@ -59,13 +59,11 @@ type doubt struct {
 	seenAt        time.Time // when the latest observation ended
 	hasRecovered  bool      // a grant has been acknowledged since then
 	blamesReplica bool      // the timeout of a WAIT can't be explained by a stall of the primary
-	hasInquiry    bool      // see StartInquiry; it outlasts the state
+	hasInquiry    bool      // an Inquiry is running; that outlasts the state
 }
 
-// OnShortfall records that only acks replicas have acknowledged a WAIT.
-func (r *Rule) OnShortfall(acks int, sentAt, repliedAt time.Time) {
-	r.mu.Lock()
-	defer r.unlock()
+// onTimeoutLocked records that only acks replicas have acknowledged a WAIT.
+func (r *Rule) onTimeoutLocked(acks int, sentAt, repliedAt time.Time) {
 	if acks < r.need { // otherwise it was sent before the need was lowered
 		r.onShortfallLocked(shortfall{acks: acks, began: sentAt, ended: repliedAt})
 		// After a stall, Redis ends a WAIT before it reads the acknowledgments.
@@ -90,14 +88,12 @@ func (r *Rule) onShortfallLocked(s shortfall) {
 	}
 }
 
-// OnAcknowledged records that acks replicas have acknowledged a grant or a probe. Nothing else is evidence, because WAIT
+// onAcknowledgedLocked records that acks replicas have acknowledged a grant or a probe. Nothing else is evidence, because WAIT
 // succeeds at once on a connection that has written nothing.
 //
 // It moves from Doubting to Steady if those are as many as needed. But a replica that keeps recovering just before it would
 // be given up costs a pause each time, so after repeated relapses the doubt takes its course.
-func (r *Rule) OnAcknowledged(acks int, sentAt time.Time) {
-	r.mu.Lock()
-	defer r.unlock()
+func (r *Rule) onAcknowledgedLocked(acks int, sentAt time.Time) {
 	d := &r.doubt
 	switch {
 	case r.state != Doubting:
@@ -125,41 +121,6 @@ func (r *Rule) endDoubtLocked() {
 	}
 }
 
-// StartInquiry reports whether the caller must begin to ask the witnesses. It then calls Lower until ContinueInquiry is false.
-func (r *Rule) StartInquiry() bool {
-	r.mu.Lock()
-	defer r.unlock()
-	starts := r.state == Doubting && !r.doubt.hasInquiry
-	r.doubt.hasInquiry = r.doubt.hasInquiry || starts
-	return starts
-}
-
-// ContinueInquiry reports whether the rule still awaits the witnesses.
-func (r *Rule) ContinueInquiry(now time.Time) bool {
-	r.mu.Lock()
-	defer r.unlock()
-	if now.Sub(r.usedAt) >= abandonTime {
-		r.endDoubtLocked()
-	}
-	r.doubt.hasInquiry = r.state == Doubting
-	return r.doubt.hasInquiry
-}
-
-// MayLower reports whether Lower would lower the need.
-func (r *Rule) MayLower(now time.Time, judge Judge) bool {
-	r.mu.Lock()
-	defer r.unlock()
-	return r.explainedLocked(now, judge) > 0
-}
-
-// IsStale reports whether the latest shortfall is too old to act on, because no grant has been tried since. The replica may be
-// back. The caller then probes, and reports the outcome to OnShortfall or OnAcknowledged.
-func (r *Rule) IsStale(now time.Time) bool {
-	r.mu.Lock()
-	defer r.unlock()
-	return r.state == Doubting && !r.doubt.hasRecovered && now.Sub(r.doubt.seenAt) >= staleTime
-}
-
 // explainedLocked returns how many of the shortfalls can't be due to a failover.
 func (r *Rule) explainedLocked(now time.Time, judge Judge) int {
 	for i, s := range slices.Backward(r.doubt.shortfalls) {
@@ -171,11 +132,9 @@ func (r *Rule) explainedLocked(now time.Time, judge Judge) int {
 	return 0
 }
 
-// Lower gives up on the replicas whose silence can't be due to a failover. If no others are silent, it moves from Doubting to
-// Steady. The caller counts first, so that the rule notices another primary.
-func (r *Rule) Lower(now time.Time, judge Judge) {
-	r.mu.Lock()
-	defer r.unlock()
+// lowerLocked gives up on the replicas whose silence can't be due to a failover. If no others are silent, it moves from Doubting to
+// Steady.
+func (r *Rule) lowerLocked(now time.Time, judge Judge) {
 	n := r.explainedLocked(now, judge)
 	if n == 0 {
 		return

@@ -58,29 +58,80 @@ func (r *Rule) raiseLocked(need int) {
 	}
 }
 
-// StartProbe returns the argument for the WAIT of a probe that is due, or false. The caller must report the outcome to OnProbe,
-// OnProbeRefused or OnProbeFailed. While the rule is Uncounted, a caller probes without asking.
-func (r *Rule) StartProbe(now time.Time) (replicas int, ok bool) {
-	r.mu.Lock()
-	defer r.unlock()
+// A Probe is a probe that the rule has asked for. The caller must report its outcome to End.
+type Probe struct {
+	rule *Rule
+	// Need is the argument of its WAIT.
+	Need int
+}
+
+// A ProbeResult is what a probe has shown.
+type ProbeResult struct {
+	Outcome           ProbeOutcome
+	SentAt, RepliedAt time.Time
+	Acks              int
+	// Cause is the reply that refuses the probe or its WAIT.
+	Cause error
+	// Shown is how many replicas the sentinels or the slot map show, if the probe is refused.
+	Shown int
+}
+
+// ProbeOutcome is how a probe has ended.
+type ProbeOutcome uint8
+
+// The values of ProbeOutcome.
+const (
+	ProbeFailed    ProbeOutcome = iota // it has shown nothing
+	ProbeAnswered                      // Acks replicas have acknowledged it in time
+	ProbeRefused                       // the server denies it
+	ProbeLacksWait                     // the server has no WAIT
+)
+
+// startProbeLocked returns the probe that is due, or nil.
+func (r *Rule) startProbeLocked(now time.Time) *Probe {
 	p := &r.probes
 	isWanted := p.isWanted || r.isHidden
 	if !isWanted || p.isRunning || now.Before(p.at) || r.state == Uncounted || r.state == Doubting {
-		return 0, false
+		return nil
 	}
 	p.isRunning, p.isWanted, p.at = true, false, now.Add(restTime)
 	if r.isHidden {
-		return AllReplicas, true
+		return &Probe{rule: r, Need: AllReplicas}
 	}
-	return r.count.within(usualLag), true
+	return &Probe{rule: r, Need: r.count.within(usualLag)}
 }
 
-// OnProbe records that acks replicas have acknowledged a probe in time. It moves from Uncounted or Off to Steady.
-func (r *Rule) OnProbe(now time.Time, acks int) {
+// FirstProbe returns the probe for a grant that is AwaitsProbe, or nil if another has ended meanwhile.
+func (r *Rule) FirstProbe() *Probe {
+	if r.Status().State != Uncounted {
+		return nil
+	}
+	return &Probe{rule: r, Need: AllReplicas}
+}
+
+// End records the outcome of the probe.
+func (p *Probe) End(got ProbeResult) {
+	r, now := p.rule, got.RepliedAt
 	r.mu.Lock()
 	defer r.unlock()
+	r.probes.isRunning = false
+	switch got.Outcome {
+	case ProbeAnswered:
+		r.onProbeLocked(now, got.Acks)
+	case ProbeRefused:
+		r.onProbeRefusedLocked(now, got.Shown, got.Cause)
+	case ProbeLacksWait:
+		r.turnOffLocked(now, got.Cause)
+	case ProbeFailed:
+		if r.state != Off {
+			r.probes.at = now.Add(countInterval)
+		}
+	}
+}
+
+// onProbeLocked records that acks replicas have acknowledged a probe in time. It moves from Uncounted or Off to Steady.
+func (r *Rule) onProbeLocked(now time.Time, acks int) {
 	p := &r.probes
-	p.isRunning = false
 	if r.state == Uncounted || r.state == Off {
 		r.state = Steady
 	}
@@ -108,13 +159,11 @@ func (r *Rule) hiddenIntervalLocked() time.Duration {
 	return restTime
 }
 
-// OnProbeRefused records that the server denies the probe. shown is how many replicas the sentinels or the slot map show. The
+// onProbeRefusedLocked records that the server denies the probe. shown is how many replicas the sentinels or the slot map show. The
 // rule then takes their word for it, or that of INFO, so if WAIT is denied, grants fail with that denial. If nothing shows a
 // replica, it moves to Off.
-func (r *Rule) OnProbeRefused(now time.Time, shown int, cause error) {
-	r.mu.Lock()
-	defer r.unlock()
-	r.probes.isRunning, r.probes.at = false, now.Add(refusalInterval)
+func (r *Rule) onProbeRefusedLocked(now time.Time, shown int, cause error) {
+	r.probes.at = now.Add(refusalInterval)
 	switch shown = max(shown, r.count.within(usualLag)); {
 	case shown == 0 && r.need == 0:
 		r.turnOffLocked(now, cause)
@@ -122,15 +171,5 @@ func (r *Rule) OnProbeRefused(now time.Time, shown int, cause error) {
 		r.state = Steady
 		r.doubt = doubt{hasInquiry: r.doubt.hasInquiry}
 		r.raiseLocked(shown)
-	}
-}
-
-// OnProbeFailed records that a probe has shown nothing.
-func (r *Rule) OnProbeFailed(now time.Time) {
-	r.mu.Lock()
-	defer r.unlock()
-	r.probes.isRunning = false
-	if r.state != Off {
-		r.probes.at = now.Add(countInterval)
 	}
 }

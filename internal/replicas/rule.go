@@ -93,22 +93,20 @@ type Status struct {
 	IsHidden bool
 	// IsSilent means that no grant has been acknowledged since the latest shortfall.
 	IsSilent bool
-	// IsActiveReplica is that of the latest count. No grant counts then.
-	IsActiveReplica bool
 }
 
 // Status returns a snapshot.
 func (r *Rule) Status() Status {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return Status{State: r.state, Need: r.need, IsHidden: r.isHidden, IsSilent: r.state == Doubting && !r.doubt.hasRecovered, IsActiveReplica: r.isActiveReplica}
+	return Status{State: r.state, Need: r.need, IsHidden: r.isHidden, IsSilent: r.state == Doubting && !r.doubt.hasRecovered}
 }
 
 // A Plan is what follows the scripts in a batch of grants.
 type Plan struct {
 	// Need is the argument of WAIT, or 0 for no WAIT.
 	Need int
-	// Counts means that the batch has INFO replication. Its reply goes to OnCount or OnHidden.
+	// Counts means that the batch has INFO replication.
 	Counts bool
 }
 
@@ -128,10 +126,8 @@ func (r *Rule) Plan(now time.Time) Plan {
 	return Plan{Need: r.need, Counts: counts}
 }
 
-// OnCount records a count. It ignores that of a replica, and one that a later count has overtaken.
-func (r *Rule) OnCount(c Count) {
-	r.mu.Lock()
-	defer r.unlock()
+// onCountLocked records a count. It ignores that of a replica, and one that a later count has overtaken.
+func (r *Rule) onCountLocked(c Count) {
 	r.isActiveReplica = c.IsActiveReplica
 	if !c.IsPrimary || c.AskedAt.Before(r.count.AskedAt) {
 		return
@@ -170,20 +166,12 @@ func (r *Rule) startLocked(c *Count) {
 	}
 }
 
-// OnHidden records that the server has run a script, but refuses INFO or leaves its replicas out.
-func (r *Rule) OnHidden(now time.Time) {
-	r.mu.Lock()
-	defer r.unlock()
+// onHiddenLocked records that the server refuses INFO or leaves its replicas out.
+func (r *Rule) onHiddenLocked(now time.Time) {
 	r.isHidden, r.count, r.countAt = true, Count{}, now.Add(refusalInterval)
 }
 
-// TurnOff moves to Off, because the server has refused WAIT or the probe with cause.
-func (r *Rule) TurnOff(now time.Time, cause error) {
-	r.mu.Lock()
-	defer r.unlock()
-	r.turnOffLocked(now, cause)
-}
-
+// turnOffLocked moves to Off, because the server has refused WAIT or the probe with cause.
 func (r *Rule) turnOffLocked(now time.Time, cause error) {
 	if r.state != Off {
 		r.logOff(cause)

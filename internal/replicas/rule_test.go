@@ -2,6 +2,7 @@ package replicas
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -24,6 +25,10 @@ type bench struct {
 	now     time.Time
 	history string
 	lines   bytes.Buffer
+
+	// What the rule has asked for, and the test has yet to do.
+	probe   *Probe
+	inquiry *Inquiry
 }
 
 // newBench returns a rule that has counted replicas with the given lags in seconds.
@@ -41,29 +46,72 @@ func newUncounted(t *testing.T) *bench {
 
 func (b *bench) pass(d time.Duration) { b.now = b.now.Add(d) }
 
-func (b *bench) counts(lags ...int) {
-	b.Plan(b.now)
-	c := Count{AskedAt: b.now, RepliedAt: b.now, IsPrimary: true, History: b.history}
+func (b *bench) observe(batch Batch) {
+	next := b.Observe(batch)
+	require.False(b.t, next.Probe != nil && b.probe != nil, "a second probe")
+	require.False(b.t, next.Inquiry != nil && b.inquiry != nil, "a second inquiry")
+	b.probe, b.inquiry = cmp.Or(next.Probe, b.probe), cmp.Or(next.Inquiry, b.inquiry)
+}
+
+func (b *bench) countOf(lags ...int) *Count {
+	c := &Count{AskedAt: b.now, RepliedAt: b.now, IsPrimary: true, History: b.history}
 	for i, lag := range lags {
 		c.Online = append(c.Online, Replica{Addr: fmt.Sprint("replica", i), Lag: time.Duration(lag) * time.Second})
 	}
-	b.OnCount(c)
+	return c
+}
+
+func (b *bench) sees(c *Count) {
+	b.Plan(b.now)
+	b.observe(Batch{SentAt: b.now, RepliedAt: b.now, Count: c})
+}
+
+func (b *bench) counts(lags ...int) { b.sees(b.countOf(lags...)) }
+
+func (b *bench) hides() { b.observe(Batch{SentAt: b.now, RepliedAt: b.now, HidesCount: true}) }
+
+// grants is a grant that was sent at sentAt, and that acks replicas have acknowledged by now.
+func (b *bench) grants(acks int, sentAt time.Time) {
+	b.observe(Batch{SentAt: sentAt, RepliedAt: b.now, Need: b.Plan(sentAt).Need, Acks: acks, HasGrant: true})
 }
 
 // timesOut is a grant whose WAIT times out with acks replicas.
 func (b *bench) timesOut(acks int) {
-	sentAt := b.now
-	b.Plan(sentAt)
 	b.pass(MaxWait)
-	b.OnShortfall(acks, sentAt, b.now)
-	b.OnAcknowledged(acks, sentAt)
+	b.grants(acks, b.now.Add(-MaxWait))
 }
+
+// next returns the step of the inquiry at the given time, while the client is in use.
+func (b *bench) next(now time.Time, judge Judge) Step {
+	b.Plan(now)
+	step := b.inquiry.Next(now, judge)
+	if step == Finish {
+		b.inquiry = nil
+	}
+	return step
+}
+
+func (b *bench) mayLower(now time.Time, judge Judge) bool { return b.next(now, judge) > Listen }
+
+// lowers ends the step Recount, whether or not it was due, with a count that is older than the latest.
+func (b *bench) lowers(now time.Time, judge Judge) {
+	b.inquiry.OnRecount(now, &Count{IsPrimary: true}, judge)
+}
+
+// probed ends the probe that is due.
+func (b *bench) probed(got ProbeResult) {
+	probe := b.probe
+	b.probe, got.RepliedAt = nil, b.now
+	cmp.Or(probe, b.FirstProbe()).End(got)
+}
+
+func answered(acks int) ProbeResult { return ProbeResult{Outcome: ProbeAnswered, Acks: acks} }
 
 // givesUp lets the only replica be silent until it is given up.
 func (b *bench) givesUp() {
 	for b.Need() > 0 {
 		b.timesOut(0)
-		b.Lower(b.now, Always(Confirmed))
+		b.lowers(b.now, Always(Confirmed))
 	}
 }
 
@@ -73,8 +121,8 @@ func (b *bench) recovers() time.Duration {
 	for b.Need() == 0 {
 		b.pass(countInterval)
 		b.counts(0)
-		if need, isDue := b.StartProbe(b.now); isDue {
-			b.OnProbe(b.now, need)
+		if b.probe != nil {
+			b.probed(answered(b.probe.Need))
 		}
 	}
 	return b.now.Sub(began)
@@ -103,7 +151,7 @@ func TestEveryBatchCountsUntilTheFirstCount(t *testing.T) {
 		require.False(t, b.IsIdle(b.now) || b.NeedsNone())
 		require.Equal(t, Plan{Counts: true}, b.Plan(b.now))
 	}
-	b.OnCount(Count{AskedAt: b.now}) // that of a replica
+	b.sees(&Count{AskedAt: b.now}) // that of a replica
 	b.is(Uncounted, 0)
 	b.counts(0, 1)
 	b.is(Steady, 2)
@@ -134,7 +182,7 @@ func TestNeedDoesNotFollowTheReplicasThatAreOnline(t *testing.T) {
 	b.is(Doubting, 2)
 	for _, verdict := range []Verdict{Unconfirmed, Replaced} {
 		b.pass(time.Minute)
-		b.Lower(b.now, Always(verdict))
+		b.lowers(b.now, Always(verdict))
 		b.is(Doubting, 2)
 	}
 }
@@ -144,9 +192,9 @@ func TestSignOfLifeMustBeLaterThanTheShortfall(t *testing.T) {
 	b.timesOut(1)
 	failedAt := b.now
 	b.pass(time.Minute)
-	b.Lower(b.now, heardAt(failedAt))
+	b.lowers(b.now, heardAt(failedAt))
 	b.is(Doubting, 2)
-	b.Lower(b.now, heardAt(failedAt.Add(1)))
+	b.lowers(b.now, heardAt(failedAt.Add(1)))
 	b.is(Steady, 1)
 	require.Equal(t, 1, b.logged(givenUp))
 }
@@ -157,7 +205,7 @@ func TestEachFurtherSilentReplicaNeedsItsOwnSignOfLife(t *testing.T) {
 	heard := b.now.Add(1)
 	b.timesOut(0) // the primary is cut off now
 	b.pass(time.Minute)
-	b.Lower(b.now, heardAt(heard))
+	b.lowers(b.now, heardAt(heard))
 	b.is(Doubting, 1)
 }
 
@@ -171,11 +219,41 @@ func TestTimeAloneLowersOnlyAfterAFailoverWouldBeKnown(t *testing.T) {
 		began := b.now
 		b.timesOut(c.acks)
 		if c.after > MaxWait {
-			require.False(t, b.MayLower(began.Add(c.after-1), Always(c.verdict)), "%+v", c)
+			require.False(t, b.mayLower(began.Add(c.after-1), Always(c.verdict)), "%+v", c)
 		}
-		b.Lower(began.Add(c.after), Always(c.verdict))
+		b.lowers(began.Add(c.after), Always(c.verdict))
 		b.is(Steady, c.acks)
 	}
+}
+
+// SENTINEL FAILOVER promotes a replica at once, but its leader sees that only with its next INFO, a second later. It then takes
+// a further moment until the client hears of it.
+func TestReplicaIsNotGivenUpBeforeAManualFailoverCanBeKnown(t *testing.T) {
+	b := newBench(t, 0)
+	began := b.now
+	b.timesOut(0)
+	require.False(t, b.mayLower(began.Add(1900*time.Millisecond), Always(Confirmed)))
+	require.True(t, b.mayLower(began.Add(2*time.Second), Always(Confirmed)))
+}
+
+func TestWaitWithoutAGrantEndsNoDoubt(t *testing.T) {
+	b := newBench(t, 0)
+	b.timesOut(0)
+	b.observe(Batch{SentAt: b.now, RepliedAt: b.now, Need: 1, Acks: 1})
+	b.is(Doubting, 1)
+}
+
+func TestAdmission(t *testing.T) {
+	b := newUncounted(t)
+	require.Equal(t, AwaitsCount, b.Admit(&Batch{}))
+	b.hides()
+	require.Equal(t, AwaitsProbe, b.Admit(&Batch{}))
+	b.counts(0, 0)
+	require.Equal(t, Outdated, b.Admit(&Batch{Need: 1, Acks: 1}))
+	require.Equal(t, Unacknowledged, b.Admit(&Batch{Need: 2, Acks: 1}))
+	require.Equal(t, Admitted, b.Admit(&Batch{Need: 1, Acks: 2}))
+	b.sees(&Count{IsActiveReplica: true})
+	require.Equal(t, ActiveReplica, b.Admit(&Batch{Need: 2, Acks: 2}))
 }
 
 func TestOnlyALaterGrantEndsTheDoubt(t *testing.T) {
@@ -183,9 +261,9 @@ func TestOnlyALaterGrantEndsTheDoubt(t *testing.T) {
 	earlier := b.now
 	b.pass(time.Millisecond)
 	b.timesOut(0)
-	b.OnAcknowledged(1, earlier)
+	b.grants(1, earlier)
 	require.True(t, b.Status().IsSilent)
-	b.OnAcknowledged(1, b.now)
+	b.grants(1, b.now)
 	b.is(Steady, 1)
 	require.Empty(t, b.lines.String())
 }
@@ -193,9 +271,14 @@ func TestOnlyALaterGrantEndsTheDoubt(t *testing.T) {
 func TestShortfallOfAnIdleClientBecomesStale(t *testing.T) {
 	b := newBench(t, 0)
 	b.timesOut(0)
-	require.False(t, b.IsStale(b.now.Add(MaxWait)))
+	b.pass(failoverTime)
+	require.Equal(t, Reprobe, b.next(b.now, Always(Probable)))
+	b.inquiry.OnProbe(1, ProbeResult{Outcome: ProbeAnswered, SentAt: b.now, RepliedAt: b.now})
+	require.Equal(t, Recount, b.next(b.now.Add(MaxWait), Always(Probable)))
 	b.pass(staleTime)
-	require.True(t, b.IsStale(b.now))
+	b.inquiry.OnProbe(1, ProbeResult{Outcome: ProbeAnswered, SentAt: b.now, RepliedAt: b.now, Acks: 1})
+	require.Equal(t, Finish, b.next(b.now, Always(Probable)))
+	b.is(Steady, 1)
 }
 
 func TestNewPrimaryKeepsTheNeedButNotTheShortfalls(t *testing.T) {
@@ -205,21 +288,21 @@ func TestNewPrimaryKeepsTheNeedButNotTheShortfalls(t *testing.T) {
 	b.history = "second"
 	b.counts(0)
 	b.is(Doubting, 2)
-	require.False(t, b.MayLower(b.now, Always(Probable)), "the old primary's shortfall has lasted long enough")
-	b.Lower(b.now, Always(Confirmed))
+	require.False(t, b.mayLower(b.now, Always(Probable)), "the old primary's shortfall has lasted long enough")
+	b.lowers(b.now, Always(Confirmed))
 	b.is(Steady, 1)
 }
 
 func TestOnlyANewClientBackdatesTheShortfallOfAHungReplica(t *testing.T) {
 	b := newBench(t, 5)
 	b.is(Doubting, 1)
-	require.False(t, b.MayLower(b.now, heardAt(b.now.Add(-3*time.Second))))
-	require.True(t, b.MayLower(b.now, heardAt(b.now.Add(-3*time.Second+1))))
+	require.False(t, b.mayLower(b.now, heardAt(b.now.Add(-3*time.Second))))
+	require.True(t, b.mayLower(b.now, heardAt(b.now.Add(-3*time.Second+1))))
 
 	b = newBench(t, 0)
 	b.pass(time.Minute) // the primary was frozen
 	b.counts(60)
-	require.False(t, b.MayLower(b.now, heardAt(b.now.Add(-time.Second))))
+	require.False(t, b.mayLower(b.now, heardAt(b.now.Add(-time.Second))))
 }
 
 func TestReplicaCountsOnlyAfterAProbe(t *testing.T) {
@@ -227,12 +310,9 @@ func TestReplicaCountsOnlyAfterAProbe(t *testing.T) {
 	b.pass(countInterval)
 	b.counts(0, 0)
 	b.is(Steady, 0)
-	need, isDue := b.StartProbe(b.now)
-	require.True(t, isDue)
-	require.Equal(t, 2, need)
-	_, isDue = b.StartProbe(b.now)
-	require.False(t, isDue, "one is running")
-	b.OnProbe(b.now, 1) // the other is far away
+	require.Equal(t, 2, b.probe.Need)
+	b.counts(0, 0)        // it starts no second probe
+	b.probed(answered(1)) // the other is far away
 	b.is(Steady, 1)
 	require.Empty(t, b.lines.String(), "none had been given up")
 }
@@ -254,15 +334,15 @@ func TestReplicaThatKeepsRecoveringJustInTimeIsGivenUp(t *testing.T) {
 	b := newBench(t, 0)
 	for range chronicAfter {
 		b.timesOut(0)
-		b.OnAcknowledged(1, b.now)
+		b.grants(1, b.now)
 		b.is(Steady, 1)
 	}
 	b.timesOut(0)
-	b.OnAcknowledged(1, b.now)
+	b.grants(1, b.now)
 	require.False(t, b.Status().IsSilent)
 	b.pass(failoverTime)
-	require.False(t, b.IsStale(b.now))
-	b.Lower(b.now, Always(Confirmed))
+	require.Equal(t, Recount, b.next(b.now, Always(Confirmed)))
+	b.lowers(b.now, Always(Confirmed))
 	b.is(Steady, 0)
 }
 
@@ -275,8 +355,8 @@ func TestStallsOfThePrimaryAreNoRelapsesOfItsReplicas(t *testing.T) {
 		for range 2 * chronicAfter {
 			sentAt := b.now
 			b.pass(c.stall)
-			b.OnShortfall(0, sentAt, b.now)
-			b.OnAcknowledged(len(c.lags), b.now)
+			b.grants(0, sentAt)
+			b.grants(len(c.lags), b.now)
 			b.is(Steady, len(c.lags))
 		}
 	}
@@ -284,48 +364,46 @@ func TestStallsOfThePrimaryAreNoRelapsesOfItsReplicas(t *testing.T) {
 
 func TestOneInquiryRunsUntilTheClientRests(t *testing.T) {
 	b := newBench(t, 0)
-	require.False(t, b.StartInquiry())
+	require.Nil(t, b.inquiry)
 	b.timesOut(0)
-	require.True(t, b.StartInquiry())
-	require.False(t, b.StartInquiry())
-	require.True(t, b.ContinueInquiry(b.now))
+	b.timesOut(0)
+	require.Equal(t, Listen, b.inquiry.Next(b.now, Always(Unconfirmed)))
 	b.pass(abandonTime)
-	require.False(t, b.ContinueInquiry(b.now))
+	require.Equal(t, Finish, b.inquiry.Next(b.now, Always(Unconfirmed)))
 	b.is(Steady, 1)
 }
 
 func TestWithoutInfoAProbeCounts(t *testing.T) {
 	b := newUncounted(t)
-	b.OnHidden(b.now)
+	b.hides()
 	b.is(Uncounted, 0)
-	b.OnProbe(b.now, 1)
+	b.probed(answered(1))
 	b.is(Steady, 1)
 	require.Equal(t, Plan{Need: 1}, b.Plan(b.now))
 	b.pass(restTime)
-	need, isDue := b.StartProbe(b.now)
-	require.True(t, isDue)
-	require.Equal(t, AllReplicas, need)
+	b.grants(1, b.now)
+	require.Equal(t, AllReplicas, b.probe.Need)
 }
 
 func TestRefusedProbeTurnsOffOnlyIfNothingShowsAReplica(t *testing.T) {
 	denied := errors.New("NOPERM")
 	b := newUncounted(t)
-	b.OnHidden(b.now)
-	b.OnProbeRefused(b.now, 2, denied)
+	b.hides()
+	b.probed(ProbeResult{Outcome: ProbeRefused, Shown: 2, Cause: denied})
 	b.is(Steady, 2)
 
 	b = newUncounted(t)
-	b.OnHidden(b.now)
+	b.hides()
 	for range 2 {
-		b.OnProbeRefused(b.now, 0, denied)
+		b.probed(ProbeResult{Outcome: ProbeRefused, Shown: 0, Cause: denied})
 		b.is(Off, 0)
 		require.True(t, b.IsIdle(b.now.Add(refusalInterval-1)))
 		b.pass(refusalInterval)
-		_, isDue := b.StartProbe(b.now)
-		require.True(t, isDue, "the permission may have been granted")
+		b.grants(0, b.now)
+		require.NotNil(t, b.probe, "the permission may have been granted")
 	}
 	require.Equal(t, 1, b.logged("can't wait for replicas"))
-	b.OnProbe(b.now, 1)
+	b.probed(answered(1))
 	b.is(Steady, 1)
 }
 
@@ -350,8 +428,8 @@ func TestLogNamesTheReplicaThatIsGivenUp(t *testing.T) {
 	} {
 		b := newBench(t, 0, 0)
 		b.timesOut(1)
-		b.OnCount(Count{AskedAt: b.now, RepliedAt: b.now, IsPrimary: true, History: b.history, Online: online})
-		b.Lower(b.now, Always(Confirmed))
+		b.sees(&Count{AskedAt: b.now, RepliedAt: b.now, IsPrimary: true, History: b.history, Online: online})
+		b.lowers(b.now, Always(Confirmed))
 		require.Equal(t, 1, b.logged("replica=replica0\n"), name)
 	}
 }

@@ -41,7 +41,7 @@ func (c Call) Extended(s *Script, argv ...any) Call {
 // Replicated returns c followed by WAIT on the same connection. It has no effect if no replica has to acknowledge it.
 //
 // isGrant reports whether the script's result is a grant. If it is, and too few replicas acknowledge, the reply has
-// Val, MaybeRan, and ErrSilentReplica or, with WithReplicas, a *NotReplicatedError. A caller that undoes a call without a reply
+// Val, MaybeRan, and ErrPaused or, with WithReplicas, a *NotReplicatedError. A caller that undoes a call without a reply
 // thus undoes this one too.
 //
 // A script must write whenever it grants, even as a duplicate, because WAIT covers only its connection's writes.
@@ -58,7 +58,7 @@ func (c Call) ReadOnly() Call {
 
 // Reply is the outcome of a call.
 type Reply struct {
-	// Val is the script's result, if Err is nil or ErrSilentReplica, or if Unconfirmed is set.
+	// Val is the script's result, if Err is nil or ErrPaused, or if Unconfirmed is set.
 	Val any
 	// SentAt is the time just before the first attempt that may have run. A lease counts from it.
 	SentAt time.Time

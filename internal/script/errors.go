@@ -94,17 +94,6 @@ var ErrNoReply = fmt.Errorf("%w: %w", errs.ErrUnavailable, ErrCommandTimeout)
 // ErrStalled is the Server.Err of a server whose replies are overdue, while the client keeps waiting to save their connections.
 var ErrStalled = fmt.Errorf("%w: timed out waiting for the server, which has stopped replying", errs.ErrUnavailable)
 
-// ErrSilentReplica means that a grant waits for a replica, under the rule of package replicas.
-var ErrSilentReplica = fmt.Errorf("%w: a replica is silent", errs.ErrUnavailable)
-
-// SilentReplica returns Server.Err for key if that is ErrSilentReplica, and otherwise nil.
-func (r *Runner) SilentReplica(key string) error {
-	if err := r.Server(key).Err(); errors.Is(err, ErrSilentReplica) {
-		return err
-	}
-	return nil
-}
-
 // ContextError returns an error that matches both the error and the cause of a canceled context, except for a cause
 // of ErrNotAcquired.
 func ContextError(ctx context.Context) error {

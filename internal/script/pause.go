@@ -1,8 +1,10 @@
 package script
 
 import (
+	"errors"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
@@ -16,4 +18,31 @@ const pauseTimeouts = 3
 // begun at the given time, and its timeout starts again with each grant that the pause keeps from counting.
 func (r *Runner) Outlast(key string, began time.Time, timeout time.Duration) time.Time {
 	return task.Earlier(r.Server(key).PausedAt().Add(timeout), began.Add(pauseTimeouts*timeout))
+}
+
+// ErrPaused matches the error of a grant that doesn't count yet, although the server has answered it. Reply.Val is then set.
+var ErrPaused = errors.New("grants are paused")
+
+// A Pause is a cause of ErrPaused. It also matches ErrUnavailable.
+type Pause string
+
+// The causes that last. Package transport has others, which end with the next attempt.
+const (
+	// ErrSilentReplica is the pause of package replicas.
+	ErrSilentReplica Pause = "a replica is silent"
+	// ErrRestarted is the pause of package restarts.
+	ErrRestarted Pause = "the server has restarted, so nothing is granted for 3 s, in which earlier holders learn what they have lost"
+)
+
+func (p Pause) Error() string { return errs.ErrUnavailable.Error() + ": " + string(p) }
+
+// Unwrap returns ErrPaused and ErrUnavailable.
+func (Pause) Unwrap() []error { return []error{ErrPaused, errs.ErrUnavailable} }
+
+// Paused returns Server.Err for key if that is ErrPaused, and otherwise nil.
+func (r *Runner) Paused(key string) error {
+	if err := r.Server(key).Err(); errors.Is(err, ErrPaused) {
+		return err
+	}
+	return nil
 }

@@ -60,7 +60,7 @@ type Server interface {
 	// PausedAt returns when the server last answered a grant that didn't count because of a pause.
 	PausedAt() time.Time
 	// Err returns an ErrUnavailable if the latest command to the server has failed or is overdue, with no reply since, or if
-	// grants wait for a silent replica.
+	// grants are paused.
 	// Otherwise it returns nil. It explains a call that ends before a command of its own has failed.
 	Err() error
 }

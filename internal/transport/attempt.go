@@ -46,11 +46,11 @@ func (t *Transport) once(ctx context.Context, c *script.Call) script.Reply {
 		got = t.runWithSource(ctx, c, text, &got)
 	}
 	took := time.Since(sentAt)
-	if got.replication != nil && t.awaitCount(ctx, c, &got) && !c.Inline { // an inline caller retries
+	if t.admit(ctx, c, &got) && !c.Inline { // an inline caller retries
 		got = t.runWithWait(ctx, c, text)
 	}
 	t.inline.lastWasFast.Store(got.err == nil && took < fastReply)
-	if hasTimedOut := got.replication != nil && got.replication.acks < got.replication.need; got.err == nil && !hasTimedOut {
+	if got.err == nil && !got.replication.hasTimedOut() {
 		t.timing.RecordRoundTrip(took)
 	}
 	return t.reply(ctx, c, sentAt, got)
@@ -66,7 +66,7 @@ func (t *Transport) runWithSource(ctx context.Context, c *script.Call, text scri
 // get another connection. The script is loaded with it, in case that connection leads to a new primary.
 func (t *Transport) runWithWait(ctx context.Context, c *script.Call, text script.Text) outcome {
 	got := t.runOnPrimary(ctx, c, text, true)
-	t.awaitCount(ctx, c, &got) // if the need has risen again, the reply says so
+	t.admit(ctx, c, &got) // if the need has risen again, the reply says so
 	got.hasUnseenRun = true
 	return got
 }
@@ -104,8 +104,8 @@ func (t *Transport) reply(ctx context.Context, c *script.Call, sentAt time.Time,
 		t.lastAnswered.Store(int64(sentAt.Sub(t.createdAt)))
 		t.recovered()
 		reply := script.Reply{SentAt: sentAt, Val: got.val, Resent: got.hasUnseenRun, LeftAt: got.leftAt}
-		if got.replication != nil && isGrant(c, got.val) {
-			t.confirmGrant(&reply, got.replication)
+		if got.objection != nil {
+			t.object(&reply, got.server, got.objection)
 		}
 		return reply
 	}

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"slices"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -40,6 +41,7 @@ type batch struct {
 	needsNode   bool
 	cmds        []redis.Cmder
 	own         [1]redis.Cmder // the usual array of cmds, which saves an allocation
+	server      *server        // once it is sent; see targetOf
 	replication *replication   // once it is sent, if it has INFO or WAIT
 	role        role           // what the HELLO of a batch of queries has said
 
@@ -49,3 +51,16 @@ type batch struct {
 	leader           *batch        // that has sent its commands, or nil
 	ready            chan struct{} // closed when it may leave, or when its leader has returned
 }
+
+// hasRun reports whether the server has run the last of the batch's scripts.
+func (b *batch) hasRun() bool { return b.cmds[len(b.cmds)-1].(*command).Val() != nil }
+
+// hasGrant reports whether one of the batch's scripts has granted something, among those whose call matches.
+func (b *batch) hasGrant(matches func(*command) bool) bool {
+	return slices.ContainsFunc(b.cmds, func(cmd redis.Cmder) bool {
+		c, ok := cmd.(*command)
+		return ok && c.isGrant != nil && matches(c) && c.Val() != nil && c.isGrant(c.Val())
+	})
+}
+
+func anyGrant(*command) bool { return true }

@@ -77,7 +77,7 @@ func (t *Transport) checkClusterHooks(ctx context.Context, c *script.Call) error
 		return nil
 	}
 	key := c.Keys[0]
-	_, err, _ := t.serverOf(key).firstProbe.Do("hooks", func() (any, error) {
+	_, err, _ := t.serverOf(key).firstUse.Do("hooks", func() (any, error) {
 		ctx, cancel := t.sendContext(context.WithoutCancel(ctx))
 		defer cancel()
 		call := script.NewCall(hooksScript, []string{key}, "")

@@ -100,7 +100,7 @@ func TestErrClosedOfWaitAfterAReplyIsALostReply(t *testing.T) {
 	wait := redis.NewIntCmd(t.Context(), "wait")
 	wait.SetErr(redis.ErrClosed)
 	b := &batch{replication: &replication{}}
-	b.replication.record(wait)
+	b.replication.recordWait(wait)
 	require.ErrorIs(t, b.outcomeOf(cmd).err, io.ErrUnexpectedEOF)
 }
 

@@ -89,7 +89,7 @@ func (s *server) repliedLocked(now time.Time, b *batch) {
 	for _, gate := range s.gates {
 		callsWait = gate.Replied(now, now.Sub(b.sentAt)) || callsWait
 	}
-	if r := b.replication; callsWait && (r == nil || r.acks >= r.need) {
+	if callsWait && !b.replication.hasTimedOut() {
 		s.movedAt = now
 	}
 }

@@ -12,7 +12,9 @@ import (
 type outcome struct {
 	val         any
 	replication *replication // of its batch, or nil
+	server      *server      // to which its batch was written, or nil
 	err         error
+	objection   error // see admit
 	// hasUnseenRun means that the command may have run in an attempt whose result isn't val.
 	hasUnseenRun bool
 
@@ -29,7 +31,7 @@ func (o outcome) after(earlier outcome) outcome {
 // outcomeOf returns the outcome of a command of b, which has ended.
 func (b *batch) outcomeOf(cmd *command) outcome {
 	got := result(cmd, cmd.Err())
-	got.leftAt = b.sentAt
+	got.leftAt, got.server = b.sentAt, b.server
 	if got.replication = b.replication; got.err == nil && got.replication != nil {
 		got.err = got.replication.err
 	}

@@ -36,6 +36,9 @@ func mayConcernCommand(err error) bool {
 			"ERR Protocol error", "ERR DB index", "ERR SELECT", "ERR This instance has cluster support disabled")
 }
 
+// isRefusal is mayConcernCommand without the replies with which a proxy reports an outage.
+func isRefusal(err error) bool { return mayConcernCommand(err) && !isUpstreamOutage(err) }
+
 // Unsupported reports whether err says that the server doesn't have the named command, or doesn't allow it to this
 // user. Only such a reply justifies not sending the command again. name is in lower case, without a subcommand.
 func Unsupported(err error, name string) bool {

@@ -44,83 +44,69 @@ type noWitnesses struct{}
 func (noWitnesses) judge(context.Context) replicas.Judge { return nil }
 func (noWitnesses) close()                               {}
 
-// startInquiry starts an inquiry if the rule of s asks for one. key is any key of s.
-func (t *Transport) startInquiry(s *server, key string) {
-	if s.rule.StartInquiry() {
-		t.cfg.Tasks.Go(func() { t.inquire(t.cfg.Tasks.Context(), s, key) })
-	}
-}
-
-func (t *Transport) inquire(ctx context.Context, s *server, key string) {
+// inquire runs an inquiry. key is any key of s.
+func (t *Transport) inquire(ctx context.Context, s *server, key string, inquiry *replicas.Inquiry) {
 	var w witnesses = noWitnesses{}
 	if t.cfg.Sentinels != nil {
 		w = t.cfg.Sentinels.poll(ctx)
 	} else if t.cluster != nil {
-		w = &clusterWitnesses{transport: t, server: s, key: key, began: time.Now()}
+		w = &clusterWitnesses{transport: t, server: s, key: key, inquiry: inquiry, began: time.Now()}
 	}
 	defer w.close()
-	began, isLogged := time.Now(), false
-	for pause := time.Duration(0); task.Sleep(pause, ctx.Done()) && s.rule.ContinueInquiry(time.Now()); {
+	for pause := time.Duration(0); task.Sleep(pause, ctx.Done()); {
 		pause = inquiryTick
 		judge := w.judge(ctx)
 		hasWitnesses := judge != nil
 		if !hasWitnesses {
 			judge = replicas.Always(replicas.Probable)
 		}
-		if t.cluster != nil || judge(time.Now()) == replicas.Replaced {
+		step := inquiry.Next(time.Now(), judge)
+		if step != replicas.Finish && (t.cluster != nil || judge(time.Now()) == replicas.Replaced) {
 			t.followPrimary(s)
 		}
-		if !s.rule.MayLower(time.Now(), judge) {
-			if verdict := judge(began); !isLogged && verdict < replicas.Probable && time.Since(began) >= replicas.LongPause {
-				s.rule.LogLongPause(verdict)
-				isLogged = true
+		switch step {
+		case replicas.Finish:
+			return
+		case replicas.Listen:
+		case replicas.Reprobe:
+			need := s.Need()
+			got := t.sendRuleProbe(ctx, s, key, need)
+			inquiry.OnProbe(need, got)
+			if got.Outcome == replicas.ProbeFailed {
+				pause = followInterval / 2
 			}
-			continue
-		}
-		if s.rule.IsStale(time.Now()) && !t.isStillShort(ctx, s, key) {
-			pause = followInterval / 2
-			continue
-		}
-		if !hasWitnesses {
-			task.Sleep(followPatience, t.followPrimary(s))
-		}
-		if t.isStillPrimary(ctx, s, key) {
-			s.rule.Lower(time.Now(), judge)
-		} else {
-			pause = followInterval / 2
+		case replicas.Recount:
+			if !hasWitnesses {
+				task.Sleep(followPatience, t.followPrimary(s))
+			}
+			if !t.recount(ctx, s, key, inquiry, judge) {
+				pause = followInterval / 2
+			}
 		}
 	}
 }
 
-// isStillShort probes s, and reports whether too few replicas acknowledge that. A server that refuses the probe counts as short.
-func (t *Transport) isStillShort(ctx context.Context, s *server, key string) bool {
-	need, sentAt := s.Need(), time.Now()
-	acks, err := t.sendProbe(ctx, s, key, &replication{need: need, timeout: t.cfg.waitTimeout() / 2})
-	switch {
-	case err != nil:
-		return mayConcernCommand(err)
-	case acks < need:
-		s.rule.OnShortfall(acks, sentAt, time.Now())
+// recount runs the step Recount, and reports whether the reply is that of a primary.
+func (t *Transport) recount(ctx context.Context, s *server, key string, inquiry *replicas.Inquiry, judge replicas.Judge) bool {
+	if !s.replicas.Status().IsHidden {
+		askedAt, info := time.Now(), countCommand(ctx)
+		t.sendToNode(ctx, s, key, info)
+		if count := countOf(info, askedAt); count != nil {
+			inquiry.OnRecount(time.Now(), count, judge)
+			return count.IsPrimary
+		}
+		if !mayConcernCommand(info.Err()) {
+			return false
+		}
 	}
-	s.rule.OnAcknowledged(acks, sentAt)
-	return acks < need
-}
-
-// isStillPrimary counts the replicas of s again, and reports whether the reply is that of a primary.
-func (t *Transport) isStillPrimary(ctx context.Context, s *server, key string) bool {
-	if s.rule.Status().IsHidden {
-		hello := newCommand(ctx, "hello")
-		t.sendToNode(ctx, s, key, hello)
-		got := roleOf(&hello.Cmd)
-		return got == rolePrimary || got == roleHidden
+	hello := newCommand(ctx, "hello")
+	t.sendToNode(ctx, s, key, hello)
+	got := roleOf(&hello.Cmd)
+	isPrimary := got == rolePrimary || got == roleHidden
+	if isPrimary {
+		inquiry.OnRecount(time.Now(), nil, judge)
 	}
-	askedAt, info := time.Now(), countCommand(ctx)
-	t.sendToNode(ctx, s, key, info)
-	count, isShown := s.recordCount(info, askedAt)
-	if !isShown && mayConcernCommand(info.Err()) {
-		s.rule.OnHidden(time.Now())
-	}
-	return count.IsPrimary
+	return isPrimary
 }
 
 // sendToNode sends queries that have no key to s, ahead of the batches that wait.
@@ -166,6 +152,7 @@ type clusterWitnesses struct {
 	transport *Transport
 	server    *server
 	key       string
+	inquiry   *replicas.Inquiry
 	began     time.Time
 
 	nodes     replicas.Nodes
@@ -178,8 +165,7 @@ const timePerNode = 5 * time.Millisecond
 
 func (w *clusterWitnesses) judge(ctx context.Context) replicas.Judge {
 	now := time.Now()
-	couldDecide := w.server.rule.MayLower(now, replicas.Always(replicas.Confirmed))
-	if couldDecide && !w.isRefused && !now.Before(w.askAt) {
+	if w.inquiry.CouldDecide(now) && !w.isRefused && !now.Before(w.askAt) {
 		nodes, clock := redis.NewStringCmd(ctx, "cluster", "nodes"), redis.NewTimeCmd(ctx, "time")
 		w.transport.sendToNode(ctx, w.server, w.key, nodes, clock)
 		w.nodes = replicas.Nodes{}

@@ -19,47 +19,49 @@ var probeSrc string
 
 var probeScript = script.New("probe.lua", probeSrc)
 
-// startProbe sends a probe in the background if the rule of s asks for one. key is any key of s.
-func (t *Transport) startProbe(s *server, key string) {
-	if need, isDue := s.rule.StartProbe(time.Now()); isDue {
-		t.cfg.Tasks.Go(func() { _ = t.probe(context.Background(), s, key, need) }) // the rule has the outcome, and asks again
-	}
-}
-
 // probeFirst counts the replicas of a server that hides them. Concurrent callers share one probe.
 func (t *Transport) probeFirst(ctx context.Context, s *server, key string) error {
-	_, err, _ := s.firstProbe.Do("", func() (any, error) {
-		if s.rule.Status().State != replicas.Uncounted {
-			return nil, nil
+	_, err, _ := s.firstUse.Do("probe", func() (any, error) {
+		if probe := s.replicas.FirstProbe(); probe != nil {
+			return nil, t.probe(context.WithoutCancel(ctx), s, key, probe)
 		}
-		return nil, t.probe(context.WithoutCancel(ctx), s, key, replicas.AllReplicas)
+		return nil, nil
 	})
 	return err
 }
 
-// probe sends a probe, and tells the rule its outcome. It returns an error if that shows nothing.
-func (t *Transport) probe(ctx context.Context, s *server, key string, need int) error {
-	// A replica counts only if it needs half of a grant's timeout, so that one near the limit doesn't come and go.
-	acks, err := t.sendProbe(ctx, s, key, &replication{need: need, timeout: t.cfg.waitTimeout() / 2})
-	switch {
-	case err == nil:
-		s.rule.OnProbe(time.Now(), acks)
-	case lacksWait(err):
-		s.rule.TurnOff(time.Now(), Redact(err))
-		s.rule.OnProbeFailed(time.Now())
-	case mayConcernCommand(err) && !isUpstreamOutage(err):
-		s.rule.OnProbeRefused(time.Now(), t.shownReplicas(t.cfg.Tasks.Context(), s), Redact(err))
-	default:
-		s.rule.OnProbeFailed(time.Now())
-		return errProbeFailed{err}
+// probe runs a probe. It returns an error if that shows nothing.
+func (t *Transport) probe(ctx context.Context, s *server, key string, probe *replicas.Probe) error {
+	got := t.sendRuleProbe(ctx, s, key, probe.Need)
+	if got.Outcome == replicas.ProbeRefused {
+		got.Shown = t.shownReplicas(t.cfg.Tasks.Context(), s)
+	}
+	probe.End(got)
+	if got.Outcome == replicas.ProbeFailed {
+		return got.Cause
 	}
 	return nil
 }
 
-// errProbeFailed has only the text of the probe's error, which says nothing about the grant that has waited for it.
-type errProbeFailed struct{ cause error }
-
-func (e errProbeFailed) Error() string { return "counting the replicas: " + e.cause.Error() }
+// sendRuleProbe is sendProbe for package replicas. A replica counts only if it needs half of a grant's timeout, so that one near
+// the limit doesn't come and go.
+func (t *Transport) sendRuleProbe(ctx context.Context, s *server, key string, need int) replicas.ProbeResult {
+	sentAt := time.Now()
+	acks, err := t.sendProbe(ctx, s, key, &replication{need: need, timeout: t.cfg.waitTimeout() / 2})
+	got := replicas.ProbeResult{Outcome: replicas.ProbeAnswered, SentAt: sentAt, RepliedAt: time.Now(), Acks: acks}
+	switch {
+	case err == nil:
+		return got
+	case lacksWait(err):
+		got.Outcome = replicas.ProbeLacksWait
+	case isRefusal(err):
+		got.Outcome = replicas.ProbeRefused
+	default:
+		got.Outcome = replicas.ProbeFailed
+	}
+	got.Cause = Redact(err)
+	return got
+}
 
 // sendProbe writes next to key, and returns how many replicas acknowledge that within the timeout of r.
 func (t *Transport) sendProbe(ctx context.Context, s *server, key string, r *replication) (acks int, err error) {
@@ -68,7 +70,7 @@ func (t *Transport) sendProbe(ctx context.Context, s *server, key string, r *rep
 	b := &batch{class: replicated, isUrgent: true, needsNode: true, key: key, cmds: []redis.Cmder{cmd}}
 	b.replication, r.isProbe = r, true
 	got := t.sendBatch(ctx, s, key, b).outcomeOf(cmd)
-	return b.replication.acks, got.err
+	return r.seen.Acks, got.err
 }
 
 // A ReplicaTiming is the outcome of TimeReplicas.

@@ -59,7 +59,7 @@ func ParseHello(reply any) map[string]string {
 // roleOf returns the role in the outcome of a HELLO.
 func roleOf(hello *redis.Cmd) role {
 	switch err, told := hello.Err(), ParseHello(hello.Val())["role"]; {
-	case mayConcernCommand(err) && !isUpstreamOutage(err):
+	case isRefusal(err):
 		// HELLO was refused. Stop asking, because a HELLO after every write would halve the speed.
 		return roleHidden
 	case err != nil:

@@ -105,7 +105,7 @@ const errNoPings = standInReply("ERR SENTINEL MASTER doesn't say when the primar
 // IsNoWitness reports whether an error of Sentinels.Ask says that this sentinel will never give a view. Services word that
 // in many ways. A sentinel that doesn't know the master may be that of another deployment, or may have been reset.
 func IsNoWitness(err error) bool {
-	return mayConcernCommand(err) && !isUpstreamOutage(err) && !hasReplyPrefix(err, "ERR No such master")
+	return isRefusal(err) && !hasReplyPrefix(err, "ERR No such master")
 }
 
 // connect returns a client for one sentinel. It is closed when ctx ends, which interrupts a read, or by disconnect.

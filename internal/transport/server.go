@@ -25,8 +25,8 @@ type server struct {
 	// that a slow replica doesn't hold back that work.
 	gates []*throttle.Gate
 
-	rule       *replicas.Rule // nil unless the client has KnownReplicas
-	firstProbe singleflight.Group
+	replicas *replicas.Rule     // nil unless the client has KnownReplicas
+	firstUse singleflight.Group // what the first commands share
 
 	// reloadSlots makes a cluster client reload its slot map in the background. It is nil unless the server is a node.
 	reloadSlots func()
@@ -65,7 +65,7 @@ func newServer(cfg *Config, node, client redis.UniversalClient) *server {
 		s.gates = append(s.gates, throttle.New(gate))
 	}
 	if cfg.Replicas.Mode == KnownReplicas {
-		s.rule = replicas.New(time.Now(), gate.Log)
+		s.replicas = replicas.New(time.Now(), gate.Log)
 	}
 	s.stop = context.AfterFunc(cfg.Tasks.Context(), s.onTimer) // all batches of a closed client leave
 	return s

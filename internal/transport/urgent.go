@@ -61,7 +61,7 @@ func (t *Transport) sendUrgently(ctx context.Context, s *server, calls []batched
 		switch got := b.outcomeOf(b.cmds[i].(*command)); {
 		case isNoScript(got.err) && !load:
 			unloaded = append(unloaded, c)
-		case t.cluster != nil && hasReplyPrefix(got.err, "MOVED", "ASK"), t.awaitCount(ctx, c.call, &got):
+		case t.cluster != nil && hasReplyPrefix(got.err, "MOVED", "ASK"), t.admit(ctx, c.call, &got):
 			resent = append(resent, c)
 		default:
 			*c.reply = t.reply(ctx, c.call, sentAt, got)

@@ -22,6 +22,7 @@ func (t *Transport) write(ctx context.Context, s *server, b *batch) {
 		ctx = bound
 	}
 	s = t.targetOf(s, b)
+	b.server = s
 	isReplicated, rdb := b.class == replicated || b.key != "" && s.node != nil && s.MayWait(), t.clientFor(s, b)
 	if b.route.isSingle && !isReplicated {
 		b.cmds[0].SetErr(rdb.Process(ctx, b.cmds[0]))

@@ -149,7 +149,7 @@ func (l *Loop) timeOut(w *waiter) (replyBy time.Time) {
 func (l *Loop) leave(w *waiter, cancelErr error) {
 	lastErr := w.Sender.LastError()
 	if lastErr == nil {
-		if err := w.Sender.ServerError(); cancelErr != nil || errors.Is(err, script.ErrSilentReplica) {
+		if err := w.Sender.ServerError(); cancelErr != nil || errors.Is(err, script.ErrPaused) {
 			lastErr = err
 		}
 	}

@@ -1,0 +1,83 @@
+package replicas
+
+import "time"
+
+// A Batch is all that one batch of commands has shown.
+type Batch struct {
+	SentAt, RepliedAt time.Time
+	// Need is the argument of its WAIT, and Acks is the reply. Both are 0 without such a reply.
+	Need, Acks int
+	// HasGrant means that a script before the WAIT has granted or renewed something. Otherwise the WAIT may have succeeded only
+	// because its connection has written nothing.
+	HasGrant bool
+	// LacksWait is the reply with which the server has said that it has no WAIT, or nil.
+	LacksWait error
+	// Count is nil if the batch has none.
+	Count *Count
+	// HidesCount means that the server has run a script, but refuses INFO or leaves its replicas out.
+	HidesCount bool
+}
+
+// Next is the work that a batch has made due. The caller must run each part that isn't nil, in the background.
+type Next struct {
+	Probe   *Probe
+	Inquiry *Inquiry
+}
+
+// Observe records a batch that was sent with a Plan.
+func (r *Rule) Observe(b Batch) Next {
+	r.mu.Lock()
+	defer r.unlock()
+	switch {
+	case b.LacksWait != nil:
+		r.turnOffLocked(b.RepliedAt, b.LacksWait)
+	case b.Acks < b.Need:
+		r.onTimeoutLocked(b.Acks, b.SentAt, b.RepliedAt) // before the count, which may show that it came from an old primary
+	}
+	switch {
+	case b.Count != nil:
+		r.onCountLocked(*b.Count)
+	case b.HidesCount:
+		r.onHiddenLocked(b.RepliedAt)
+	}
+	if b.HasGrant && b.Need > 0 {
+		r.onAcknowledgedLocked(b.Acks, b.SentAt)
+	}
+	return Next{Probe: r.startProbeLocked(b.RepliedAt), Inquiry: r.startInquiryLocked(b.RepliedAt)}
+}
+
+// An Admission says whether a grant counts.
+type Admission uint8
+
+// The values of Admission.
+const (
+	Admitted       Admission = iota
+	Unacknowledged           // too few replicas have acknowledged it
+	Outdated                 // the need has risen since it was sent, so it must be sent again
+	AwaitsCount              // the server has sent no count of a primary yet
+	AwaitsProbe              // the server hides its replicas, and no probe has counted them yet
+	ActiveReplica            // the server is a replica that accepts writes, and another may grant the same
+)
+
+func (a Admission) String() string {
+	return [...]string{"admitted", "unacknowledged", "outdated", "awaits a count", "awaits a probe", "active replica"}[a]
+}
+
+// Admit returns whether the grants of a batch count now. It changes nothing.
+func (r *Rule) Admit(b *Batch) Admission {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case r.isActiveReplica:
+		return ActiveReplica
+	case r.state == Uncounted && r.isHidden:
+		return AwaitsProbe
+	case r.state == Uncounted:
+		return AwaitsCount
+	case b.Acks < b.Need:
+		return Unacknowledged
+	case b.Acks < r.need:
+		return Outdated
+	}
+	return Admitted
+}
