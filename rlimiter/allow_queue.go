@@ -64,6 +64,12 @@ func (*allowQueues) Drain(context.Context) error { return nil }
 // Remainder is empty, because a limiter has no holds.
 func (*allowQueues) Remainder() core.Remainder { return core.Remainder{} }
 
+// HeldKeys is empty too.
+func (*allowQueues) HeldKeys() []string { return nil }
+
+// Held is empty too.
+func (*allowQueues) Held(func(string) bool) []core.Held { return nil }
+
 // Abandon does nothing, because a limiter has no holds.
 func (*allowQueues) Abandon() {}
 

@@ -63,7 +63,7 @@ func (s *Services) StopCheck(c *Check) {
 
 // RunChecks is Renew for the watchdog of checks.
 func (s *Services) RunChecks(ctx context.Context, standIns []*watchdog.Lease) []watchdog.Result {
-	results := s.renewFor(ctx, standIns, lease.CheckOnly)
+	results := s.renewFor(ctx, standIns, round{purpose: checking, durationOf: func(int) time.Duration { return lease.CheckOnly }})
 	for i, l := range standIns {
 		r, holder := &results[i], l.Holder.(Checked)
 		if r.Verdict == watchdog.Renewed {

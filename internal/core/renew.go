@@ -24,25 +24,45 @@ import (
 //
 // Renew also arms the leak check of each holder that has one.
 func (s *Services) Renew(ctx context.Context, leases []*watchdog.Lease) []watchdog.Result {
-	return s.renewFor(ctx, leases, s.Lease)
+	return s.renewFor(ctx, leases, round{purpose: renewing, durationOf: func(int) time.Duration { return s.Lease }})
 }
 
-// renewFor is Renew for the duration d, which may be lease.CheckOnly.
-func (s *Services) renewFor(ctx context.Context, leases []*watchdog.Lease, d time.Duration) []watchdog.Result {
-	bySlot := make(map[int][]int) // indexes into leases
+// purpose is why leases are sent to their Renewal.
+type purpose uint8
+
+const (
+	renewing   purpose = iota
+	checking           // see Check
+	rechecking         // see restart.go
+)
+
+// round is one attempt for some leases.
+type round struct {
+	purpose purpose
+	// durationOf returns what the lease with the given index is renewed for. It may be lease.CheckOnly.
+	durationOf func(index int) time.Duration
+}
+
+// renewFor is Renew for any round.
+func (s *Services) renewFor(ctx context.Context, leases []*watchdog.Lease, r round) []watchdog.Result {
+	type callKey struct {
+		slot     int
+		duration time.Duration
+	}
+	byCall := make(map[callKey][]int) // indexes into leases
 	for i, l := range leases {
 		if holder, ok := l.Holder.(interface{ ArmLeakCheck() }); ok {
 			holder.ArmLeakCheck()
 		}
-		slot := 0
+		key := callKey{duration: r.durationOf(i)}
 		if s.Runner.IsCluster {
-			slot = keys.Slot(l.Key)
+			key.slot = keys.Slot(l.Key)
 		}
-		bySlot[slot] = append(bySlot[slot], i)
+		byCall[key] = append(byCall[key], i)
 	}
 	results := make([]watchdog.Result, len(leases))
-	for groups := slices.Collect(maps.Values(bySlot)); len(groups) > 0; {
-		groups = s.renew(ctx, leases, d, groups, results)
+	for groups := slices.Collect(maps.Values(byCall)); len(groups) > 0; {
+		groups = s.renew(ctx, leases, r, groups, results)
 	}
 	return results
 }
@@ -50,7 +70,7 @@ func (s *Services) renewFor(ctx context.Context, leases []*watchdog.Lease, d tim
 // renew sends one call per group of indexes and fills in results. It returns the leases to retry alone, because
 // another key of their group may have caused the failure, or sent the call to the wrong server.
 func (s *Services) renew(
-	ctx context.Context, leases []*watchdog.Lease, d time.Duration, groups [][]int, results []watchdog.Result,
+	ctx context.Context, leases []*watchdog.Lease, r round, groups [][]int, results []watchdog.Result,
 ) (retryAlone [][]int) {
 	calls := make([]script.Call, len(groups))
 	for i, group := range groups {
@@ -58,12 +78,13 @@ func (s *Services) renew(
 		for _, n := range group {
 			groupKeys, fields = append(groupKeys, leases[n].Key), append(fields, leases[n].Field)
 		}
-		calls[i] = leases[group[0]].Renew.(*lease.Renewal).Call(groupKeys, fields, d)
-		if d != lease.CheckOnly { // replicas must acknowledge every renewal, or a partitioned old primary would keep renewing
+		calls[i] = leases[group[0]].Renew.(*lease.Renewal).Call(groupKeys, fields, r.durationOf(group[0]))
+		calls[i].IsRecheck = r.purpose == rechecking
+		if r.purpose == renewing { // replicas must acknowledge every renewal, or a partitioned old primary would keep renewing
 			calls[i] = calls[i].Replicated(func(any) bool { return true })
 		}
 	}
-	for i, reply := range s.sendRenewals(ctx, calls, leases, d) {
+	for i, reply := range s.sendRenewals(ctx, calls, leases, r.purpose) {
 		group := groups[i]
 		found, _ := reply.Val.([]any)
 		if reply.Err == nil && len(found) != len(group) {
@@ -89,9 +110,13 @@ func (s *Services) renew(
 
 // sendRenewals makes one attempt of each call. Renewals go ahead of other commands. Checks wait in the ordinary queue, because
 // a late check costs no hold, and many of them would leave no connection for calls.
-func (s *Services) sendRenewals(ctx context.Context, calls []script.Call, leases []*watchdog.Lease, d time.Duration) []script.Reply {
-	if d != lease.CheckOnly {
+func (s *Services) sendRenewals(ctx context.Context, calls []script.Call, leases []*watchdog.Lease, p purpose) []script.Reply {
+	switch p {
+	case renewing:
 		return s.Runner.Batch(ctx, calls, s.renewalTimeout(leases))
+	case rechecking: // a dead connection must not use up the pause
+		return s.Runner.Batch(ctx, calls, timeouts.Connect)
+	case checking:
 	}
 	replies := make([]script.Reply, len(calls))
 	task.Each(len(calls), len(calls), func(i int) error {

@@ -75,6 +75,8 @@ type Services struct {
 
 	releaseFoundClosed atomic.Bool // see NoteReleaseError
 
+	restarts restartWatch
+
 	lastOverdueCheck atomic.Pointer[time.Time] // see StartCheck
 }
 

@@ -14,13 +14,17 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// Registry tracks a client's holds of one kind: locks or permits. Waits.Closed is closed before any method
+// Registry tracks a client's holds of one kind: locks or permits. Waits.Closed is closed before Drain, Remainder or Abandon
 // is called, so no new holds are granted from then on.
 type Registry interface {
 	// Drain releases all holds. Its error covers those that could not be released.
 	Drain(ctx context.Context) error
 	// Remainder describes what Drain has left.
 	Remainder() Remainder
+	// HeldKeys returns the keys of the holds that Held would return, or a few more.
+	HeldKeys() []string
+	// Held returns the holds that are checked after a restart, among those whose key matches.
+	Held(matches func(key string) bool) []Held
 	// Abandon ends all holds locally with ErrClosed, and leaves them to expire in Redis.
 	Abandon()
 }

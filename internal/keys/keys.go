@@ -69,6 +69,9 @@ func hashed(key string) string {
 	return key
 }
 
+// Slots is the number of hash slots of a cluster.
+const Slots = 16384
+
 // Slot returns the cluster slot of a key: CRC-16 (XMODEM) of its hash tag, or of the
 // whole key without one (https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/).
 func Slot(key string) int {
@@ -79,5 +82,5 @@ func Slot(key string) int {
 			crc = crc<<1 ^ (crc>>15)*0x1021 // apply the polynomial if the top bit was set
 		}
 	}
-	return int(crc % 16384)
+	return int(crc % Slots)
 }

@@ -122,6 +122,7 @@
 //	pending.go     pending operations; replies to update and release
 //	loss.go        expiry and loss
 //	check.go       finding the loss of a fixed lease
+//	restart.go     finding the loss of any claim after a restart
 //	margin.go      expired grants, until their safety margin has passed
 //	limit.go       grants that reach their maximum hold time
 //	reentry.go     who may re-enter; which hold an Unlock(ctx) means

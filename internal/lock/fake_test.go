@@ -287,6 +287,9 @@ func (s *fakeRedis) ProcessPipelineHook(redis.ProcessPipelineHook) redis.Process
 }
 
 func (s *fakeRedis) serve(cmd redis.Cmder) error {
+	if cmd.Name() == "info" { // an empty reply hides the run ID
+		return nil
+	}
 	name, call := fmt.Sprint(cmd.Args()[4]), cmd.Args()[5].(int) // after EVALSHA, the hash, 1 and the key
 	s.mu.Lock()
 	inject := s.fault

@@ -135,7 +135,7 @@ func (e *entry) attachLeaseLocked(g *grant, req *request, sentAt time.Time, res 
 	if req.keyTTL()-res.ttl > deadlineSlack/2 { // the command was slow, or the clock estimate was behind
 		e.addOpLocked(newTopUpOp(g, req.lease))
 	}
-	e.svc.Watchdog.Keep(&g.lease.Lease)
+	e.svc.Keep(&g.lease.Lease)
 	e.stopLeaseIfUnusedLocked(borrowed)
 }
 

@@ -146,6 +146,9 @@ func (e *entry) callFor(c *command, inline bool) script.Call {
 	if c.grantsLease || c.kind == cmdHandoff {
 		call = call.Replicated(isOK)
 	}
+	// Only the acquire of a read-write lock fails if the claim that it joins is gone.
+	joinsClaim := c.args.CurrentHolderID != "" && c.kind == cmdAcquire && c.waiter.req.kind.sharesHolderID()
+	call.IsNewHold = c.kind == cmdAcquire && !joinsClaim
 	call.Inline = inline
 	if c.retryEarly && !inline {
 		return e.svc.Runner.WithShortTimeout(call, now.Sub(c.waiter.req.start))

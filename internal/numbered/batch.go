@@ -27,19 +27,19 @@ type Batch struct {
 func (c *Client) Submit(b Batch) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	q := c.startLocked(b.Target.key)
+	q := c.startLocked(b.Target)
 	if q != nil {
 		q.batches = append(q.batches, b)
 	}
 	return q != nil
 }
 
-// IsSending reports whether any operation is queued or in flight.
+// IsSending reports whether any operation is queued or in flight, other than on a rate.
 func (c *Client) IsSending() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, q := range c.queues {
-		if q.running {
+		if q.running && !q.isRate {
 			return true
 		}
 	}

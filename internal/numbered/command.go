@@ -93,13 +93,26 @@ func (q *queue) send(turn *throttle.Turn, ops []*pendingOp, batches []Batch) boo
 }
 
 // awaitRetryInPause blocks until a grant that a pause keeps from counting is sent again. It returns false as soon as the client
-// begins to close, which can't wait for the end of the pause, and so must undo the grant.
+// begins to close, which can't wait for the end of the pause, and so must undo the grant. Likewise if the command gives way.
 func (c *command) awaitRetryInPause(reply *script.Reply) bool {
 	q, cfg := c.queue, &c.queue.client.cfg
 	c.maybeRan = true
 	q.setLastErr(reply.Err)
-	cfg.Runner.SleepBackoff(&q.backoff, reply.SentAt, reply.Err, q.key, cfg.Closing)
-	return !task.IsClosed(cfg.Closing) && !task.IsClosed(cfg.Tasks.Done())
+	if !c.givesWay(reply.Err) {
+		cfg.Runner.SleepBackoff(&q.backoff, reply.SentAt, reply.Err, q.key, cfg.Closing)
+	}
+	return !task.IsClosed(cfg.Closing) && !task.IsClosed(cfg.Tasks.Done()) && !c.givesWay(reply.Err)
+}
+
+// givesWay reports whether a command that a restart has paused holds up other operations, such as a release, and has only grants
+// that their batch asks for again. A silent replica may be a failover, which would lose the undo, so that pause is waited out.
+func (c *command) givesWay(pause error) bool {
+	if !errors.Is(pause, script.ErrRestarted) || slices.ContainsFunc(c.ops, func(p *pendingOp) bool { return p.isNewHold() && p.reply != nil }) {
+		return false
+	}
+	c.queue.client.mu.Lock()
+	defer c.queue.client.mu.Unlock()
+	return c.queue.waiting.Len() > 0 || slices.ContainsFunc(c.ops, func(p *pendingOp) bool { return !p.canceled })
 }
 
 // buildCall builds the call. Retries reuse it, so they carry the same deadlines.
@@ -129,8 +142,12 @@ func (c *command) buildCall() {
 	c.call = script.NewCall(c.ops[0].Target.script, c.ops[0].Target.keys, argv...)
 	if c.queue.client.isReplicated(c.ops[0].Target) && slices.ContainsFunc(c.ops, func(p *pendingOp) bool { return p.Grants }) {
 		c.call = c.call.Replicated(c.grants)
+		c.call.IsNewHold = slices.ContainsFunc(c.ops, (*pendingOp).isNewHold)
 	}
 }
+
+// isNewHold reports whether p acquires permits, as opposed to extending them or charging a rate.
+func (p *pendingOp) isNewHold() bool { return p.Grants && !p.Essential && !p.Target.IsRate }
 
 // appendTo appends the number of p's arguments, its name and its arguments.
 func (p *pendingOp) appendTo(argv []any) []any {
@@ -163,7 +180,7 @@ func (c *command) deliverResults(rec record, err error, roundTrip time.Duration)
 	var retry []*pendingOp
 	for i, p := range c.ops {
 		switch result := rec.results[i]; {
-		case err != nil && p.Grants && result.grants():
+		case err != nil && p.Grants && result.grants() && (p.isNewHold() || !errors.Is(err, script.ErrRestarted)):
 			c.queue.noteUnreplicated(c.seq)
 			reply := Reply{Result: result, SentAt: c.sentAt, ServerTime: rec.now, Err: err, MaybeRan: true, Unreplicated: c.seq}
 			if p.OnUnreplicated != nil {

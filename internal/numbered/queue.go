@@ -48,6 +48,7 @@ type pendingOp struct {
 type queue struct {
 	client     *Client
 	key        string
+	isRate     bool          // see Target
 	wake       chan struct{} // one slot; wakes the sender when operations change or the throttle admits it
 	isHeldBack atomic.Bool   // the next command waits for its turn
 
@@ -71,13 +72,14 @@ type queue struct {
 
 // startLocked returns the queue of a key, and starts its goroutine if necessary. It returns nil if the client is
 // closed.
-func (c *Client) startLocked(key string) *queue {
+func (c *Client) startLocked(target *Target) *queue {
+	key := target.key
 	if len(c.queues) == 0 {
 		c.scheduleSweep()
 	}
 	q := c.queues[key]
 	if q == nil {
-		q = &queue{client: c, key: key, wake: make(chan struct{}, 1)}
+		q = &queue{client: c, key: key, isRate: target.IsRate, wake: make(chan struct{}, 1)}
 		c.queues[key] = q
 	}
 	if !q.running && !c.cfg.Tasks.Go(q.run) {
@@ -92,7 +94,7 @@ func (c *Client) startLocked(key string) *queue {
 func (c *Client) enqueue(p *pendingOp) *queue {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	q := c.startLocked(p.Target.key)
+	q := c.startLocked(p.Target)
 	switch {
 	case q == nil:
 	case p.Priority:

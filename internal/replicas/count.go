@@ -19,6 +19,8 @@ type Count struct {
 	IsActiveReplica bool
 	// History is the server's replication ID. A failover and a restart change it.
 	History string
+	// FormerHistory is the replication ID that it continues, as a promoted replica does.
+	FormerHistory string
 	// Online is the replicas that have finished their first synchronization, in the order of their addresses.
 	Online []Replica
 	// Stateless is how many replicas are listed without a state, as by Kvrocks. The rule doesn't wait for them.
@@ -53,6 +55,8 @@ func ParseCount(info string) (c Count, ok bool) {
 			ok = true
 		case name == "master_replid":
 			c.History = value
+		case name == "master_replid2":
+			c.FormerHistory = value
 		case strings.HasPrefix(name, "slave") && strings.HasPrefix(value, "ip="):
 			c.addReplica(value)
 		}

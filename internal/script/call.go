@@ -14,6 +14,11 @@ type Call struct {
 	Charges bool
 	// IsNew marks a call as new work, for which Do waits for a turn.
 	IsNew bool
+	// IsNewHold marks a grant that doesn't count just after a restart; see package restarts. Unlike a renewal or a re-entry, it
+	// doesn't show that the server has kept an earlier hold.
+	IsNewHold bool
+	// IsRecheck marks the check of a hold after a restart. Like a grant, it shows when the server works again.
+	IsRecheck bool
 	// OutlastsPause makes Do keep retrying in a pause; see Runner.Outlast. It is for a call that precedes the caller's work.
 	OutlastsPause bool
 

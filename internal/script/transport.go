@@ -28,8 +28,11 @@ type Transport interface {
 	// Primaries returns the servers that may have keys, for a scan. A dead primary without slots may be among them.
 	Primaries(ctx context.Context) ([]Node, error)
 
-	// The other methods send nothing, and don't block.
+	// The other methods don't block.
 
+	// AskAboutRestart asks the server of key in the background whether it has restarted. If that fails, it is repeated until the
+	// next call is due, restarts.AskInterval later.
+	AskAboutRestart(key string)
 	// Server returns the server of key.
 	Server(key string) Server
 	// MovedAt returns when a reply last arrived while other calls waited for their turn: from the server of key, or from

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/replicas"
+	"github.com/holdfast-go/holdfast/internal/restarts"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -17,6 +18,7 @@ import (
 const (
 	errUncounted   script.Pause = "the server hasn't said how many replicas it has, or is a replica itself"
 	errCountedLate script.Pause = "counting the replicas has used up a part of the lease"
+	errUnproven    script.Pause = "the server hasn't said whether it has restarted"
 	errOutdated    script.Pause = "the grant has waited for too few replicas"
 )
 
@@ -28,10 +30,20 @@ var ErrActiveReplica = fmt.Errorf("%w: the server is an active replica, and two 
 
 // admit sets got.objection if got is a grant that doesn't count. It reports whether sending it again at once would help.
 func (t *Transport) admit(ctx context.Context, c *script.Call, got *outcome) (mustResend bool) {
-	if got.err != nil || got.replication == nil || !isGrant(c, got.val) {
+	isPaused := c.IsNewHold && got.newHolds != restarts.Admitted
+	if got.err != nil || got.replication == nil && !isPaused || !isGrant(c, got.val) {
 		return false
 	}
-	got.objection = t.replicasObjection(ctx, got.server, c.Keys[0], got.replication)
+	if got.replication != nil {
+		got.objection = t.replicasObjection(ctx, got.server, c.Keys[0], got.replication)
+	}
+	switch {
+	case !isPaused, got.objection != nil && !errors.Is(got.objection, errOutdated):
+	case got.newHolds == restarts.Unproven:
+		got.objection = errUnproven
+	case got.objection == nil:
+		got.objection = script.ErrRestarted
+	}
 	return errors.Is(got.objection, errOutdated)
 }
 

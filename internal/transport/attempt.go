@@ -114,7 +114,7 @@ func (t *Transport) reply(ctx context.Context, c *script.Call, sentAt time.Time,
 	}
 	err := t.diagnose(ctx, got.err)
 	if t.isDemoted(err) || t.suggestsDeadConns(c, sentAt, got) {
-		t.discardIdleConns(c.Keys[0], sentAt)
+		t.serverOf(c.Keys[0]).discardIdleConns(sentAt)
 	}
 	class, ran := classify(err), got.val != nil
 	if class != rejected {

@@ -23,14 +23,14 @@ type batch struct {
 	// isUrgent means that it takes no further commands, and leaves as soon as there is a connection.
 	isUrgent        bool
 	isInline        bool // see script.Call.Inline
-	isWakeup        bool // see wakeup.go
+	isAside         bool // no call waits for it, so its reply is no progress: a wakeup, or a question about a restart
 	hasShortTimeout bool // see script.Runner.WithShortTimeout
 	// canceled, unless it is nil, is closed when the caller no longer wants its commands to be sent.
 	canceled <-chan struct{}
 	// mayOpen means that one connection may be opened for it whatever the limits say. timeout is that of Transport.Batch.
 	mayOpen bool
 	timeout time.Duration
-	// key is the key of one of its grants, or empty if it has none. A batch that has waited for long goes to the key's new node,
+	// key is the key of one of its grants, renewals or rechecks, or empty if it has none. A batch that has waited for long goes to the key's new node,
 	// unless needsNode or staysAtNode is set. Renewals stay, because those of other slots would be redirected, and lose their priority.
 	key         string
 	staysAtNode bool
@@ -43,6 +43,7 @@ type batch struct {
 	own         [1]redis.Cmder // the usual array of cmds, which saves an allocation
 	server      *server        // once it is sent; see targetOf
 	replication *replication   // once it is sent, if it has INFO or WAIT
+	cover       cover          // once it is sent, if it has a key
 	role        role           // what the HELLO of a batch of queries has said
 
 	route            route
@@ -52,8 +53,13 @@ type batch struct {
 	ready            chan struct{} // closed when it may leave, or when its leader has returned
 }
 
-// hasRun reports whether the server has run the last of the batch's scripts.
-func (b *batch) hasRun() bool { return b.cmds[len(b.cmds)-1].(*command).Val() != nil }
+// hasRun reports whether the server has run one of the batch's scripts.
+func (b *batch) hasRun() bool {
+	return slices.ContainsFunc(b.cmds, func(cmd redis.Cmder) bool {
+		c, ok := cmd.(*command)
+		return ok && c.Val() != nil
+	})
+}
 
 // hasGrant reports whether one of the batch's scripts has granted something, among those whose call matches.
 func (b *batch) hasGrant(matches func(*command) bool) bool {
@@ -63,4 +69,5 @@ func (b *batch) hasGrant(matches func(*command) bool) bool {
 	})
 }
 
-func anyGrant(*command) bool { return true }
+func anyGrant(*command) bool    { return true }
+func isNewHold(c *command) bool { return c.isNewHold }

@@ -73,7 +73,7 @@ var hooksScript = script.New("hooks.lua", hooksSrc)
 // checkClusterHooks sends one script through the hooks of the user's cluster client, before the first grant. A grant
 // bypasses them, so only its release would show that they change keys. Concurrent callers for a node share the script.
 func (t *Transport) checkClusterHooks(ctx context.Context, c *script.Call) error {
-	if t.cluster == nil || t.cfg.IsOwned || c.IsGrant == nil || t.hasCheckedHooks.Load() || t.cfg.Replicas.Mode == NoReplicas {
+	if t.cluster == nil || t.cfg.IsOwned || c.IsGrant == nil || t.hasCheckedHooks.Load() {
 		return nil
 	}
 	key := c.Keys[0]

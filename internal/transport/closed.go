@@ -55,6 +55,9 @@ func (t *Transport) rerouteAfterClosed(s *server, key string, b *batch) *server 
 	if t.cluster == nil || s.node == nil {
 		return s
 	}
+	if b.isAside { // it is about that node
+		return nil
+	}
 	node, err := t.cluster.MasterForKey(task.CanceledContext, key)
 	if err != nil {
 		for _, cmd := range b.cmds {

@@ -18,7 +18,8 @@ import (
 // writes it to a connection, and subtracts each write whose own reply says that it didn't run.
 type command struct {
 	redis.Cmd
-	isGrant func(val any) bool // see script.Call.Replicated
+	isGrant   func(val any) bool // see script.Call.Replicated
+	isNewHold bool
 	// These are set if the command has a writeCounter.
 	firstArg  []byte
 	keys      []string
@@ -59,7 +60,7 @@ func (t *Transport) commandOf(ctx context.Context, c *script.Call, text script.T
 		args = append(args, key)
 	}
 	cmd := newCommand(ctx, append(args, c.Args...)...)
-	cmd.isGrant = c.IsGrant
+	cmd.isGrant, cmd.isNewHold = c.IsGrant, c.IsNewHold
 	if len(c.Args) > 0 && !c.IsReadOnly { // it doesn't matter how often a query runs
 		cmd.firstArg = formatArg(c.Args[0])
 		if cmd.firstArg != nil {

@@ -62,24 +62,10 @@ func idleConns(rdb redis.UniversalClient) (n uint32) {
 	return n
 }
 
-// poolMisses returns how often go-redis has tried to open a connection to the server, or 0 if the node is unknown.
-func (s *server) poolMisses() (n uint32) {
-	if s.node == nil {
-		return 0
-	}
-	if stats := s.node.PoolStats(); stats != nil {
-		if n = stats.Misses; stats.PipelineStats != nil {
-			n += stats.PipelineStats.Misses
-		}
-	}
-	return n
-}
-
-// discardIdleConns closes the idle connections to the server of key, because of a command that was sent at sentAt.
+// discardIdleConns closes the idle connections to the server, because of a command that was sent at sentAt.
 // It does nothing if they were closed since then. If another goroutine is closing them it waits, so that the caller's
 // retry doesn't get one of them.
-func (t *Transport) discardIdleConns(key string, sentAt time.Time) {
-	s := t.serverOf(key)
+func (s *server) discardIdleConns(sentAt time.Time) {
 	if s.node == nil {
 		return // the node is unknown, so the retry loads the topology first
 	}

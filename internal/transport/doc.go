@@ -70,6 +70,8 @@
 //	pool.go, conns.go              the pools of go-redis; when a connection is opened
 //	handshakes.go, discard.go      opening connections with TLS; closing idle ones
 //	replicas.go, replica_probe.go  what package replicas asks for: INFO and WAIT in a batch; probes
+//	restarts.go                    the questions that package restarts asks for
+//	admit.go                       whether a grant counts, by both packages
 //	replica_inquiry.go, sentinel_witnesses.go   asking a cluster or the sentinels about a silent replica
 //	wakeup.go                      waking a WAIT that sleeps, on a server with I/O threads
 //	health.go                      what recent commands say about a server

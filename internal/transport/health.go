@@ -80,6 +80,9 @@ func (s *server) Err() error {
 	if s.isStalled() {
 		return script.ErrStalled
 	}
+	if s.restarts.IsPaused(time.Now()) {
+		return script.ErrRestarted
+	}
 	return s.replicaErr()
 }
 

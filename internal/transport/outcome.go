@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/restarts"
 )
 
 // outcome is the result of one command. If both val and err are set, the script ran, but a check after it failed.
@@ -14,7 +16,8 @@ type outcome struct {
 	replication *replication // of its batch, or nil
 	server      *server      // to which its batch was written, or nil
 	err         error
-	objection   error // see admit
+	newHolds    restarts.Admission // of its batch
+	objection   error              // see admit
 	// hasUnseenRun means that the command may have run in an attempt whose result isn't val.
 	hasUnseenRun bool
 
@@ -31,7 +34,7 @@ func (o outcome) after(earlier outcome) outcome {
 // outcomeOf returns the outcome of a command of b, which has ended.
 func (b *batch) outcomeOf(cmd *command) outcome {
 	got := result(cmd, cmd.Err())
-	got.leftAt, got.server = b.sentAt, b.server
+	got.leftAt, got.server, got.newHolds = b.sentAt, b.server, b.cover.newHolds
 	if got.replication = b.replication; got.err == nil && got.replication != nil {
 		got.err = got.replication.err
 	}

@@ -239,7 +239,7 @@ func (s *server) finish(b *batch) {
 	if !b.hasShortTimeout {
 		s.checkSentinelLocked(now, err)
 	}
-	if err == nil && !b.isWakeup {
+	if err == nil && !b.isAside {
 		c.latestRoundTrip = now.Sub(b.sentAt)
 		c.roundTrip = script.NextRoundTrip(c.roundTrip, c.latestRoundTrip)
 		s.conns.handshakes.replied(now, c, s.batches.inFlight()+s.batches.waiting() == 0)

@@ -71,13 +71,13 @@ func (t *Transport) avoidDeadConns(ctx context.Context, key string, read func(co
 		return timedOut, err
 	}
 	s := t.serverOf(key)
-	sentAt, misses := time.Now(), s.poolMisses()
+	sentAt, misses := time.Now(), s.poolCounts().Misses
 	timedOut, err := attempt()
 	if !timedOut || ctx.Err() != nil {
 		return err
 	}
-	if s.node != nil && s.poolMisses() == misses {
-		t.discardIdleConns(key, sentAt)
+	if s.node != nil && s.poolCounts().Misses == misses {
+		t.serverOf(key).discardIdleConns(sentAt)
 	}
 	_, err = attempt()
 	return err
@@ -98,7 +98,7 @@ func (t *Transport) read(ctx context.Context, key string, cmd redis.Cmder) error
 		}
 	} else {
 		if got == roleReplica && t.knownRole() != roleReplica {
-			t.discardIdleConns(key, sentAt)
+			t.serverOf(key).discardIdleConns(sentAt)
 			got = t.readOnce(ctx, key, cmd)
 		}
 		t.recordRole(got)

@@ -312,7 +312,7 @@ func (h *nodeHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 func (h *nodeHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return func(ctx context.Context, cmds []redis.Cmder) error {
 		err := next(ctx, cmds)
-		if len(cmds) > sharers {
+		if cmds = slices.DeleteFunc(slices.Clone(cmds), func(cmd redis.Cmder) bool { return cmd.Name() == "info" }); len(cmds) > sharers {
 			outcomes := make([]string, len(cmds))
 			for i, cmd := range cmds {
 				if outcomes[i] = cmd.Name(); cmd.Err() != nil {

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/replicas"
+	"github.com/holdfast-go/holdfast/internal/restarts"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -86,28 +86,33 @@ type replication struct {
 	err  error // of WAIT
 }
 
-// execReplicated sends the commands of b, and then what the plan for s adds.
+// execReplicated sends the commands of b, and then what the plans for s add.
 func (t *Transport) execReplicated(ctx context.Context, pipe redis.Pipeliner, s *server, b *batch) {
 	if b.replication == nil {
-		b.replication = &replication{need: t.cfg.Replicas.N, timeout: t.cfg.waitTimeout()}
+		b.replication = &replication{timeout: t.cfg.waitTimeout()}
+		if b.class == replicated { // a plain batch may have releases, which must not wait
+			b.replication.need = t.cfg.Replicas.N
+		}
 	}
 	r, cmds := b.replication, b.cmds
 	r.seen.SentAt = time.Now()
 	followsRule := s.replicas != nil && !r.isProbe
-	var count, about *redis.StringCmd
+	counts := b.cover.question == restarts.FullQuestion
 	if followsRule {
 		plan := s.replicas.Plan(r.seen.SentAt)
-		if b.class == replicated { // a plain batch may have releases, which must not wait
+		if b.class == replicated {
 			r.need = plan.Need
 		}
-		if plan.Counts {
-			count = countCommand(ctx)
-			cmds = append(cmds, count)
-		}
+		counts = counts || plan.Counts
 	}
-	if (count != nil || r.need > 0) && !s.isDescribed.Load() {
-		about = redis.NewStringCmd(ctx, "info", "server")
-		cmds = append(cmds, about)
+	var count *redis.StringCmd
+	if counts {
+		count = countCommand(ctx)
+		cmds = append(cmds, count)
+	}
+	if b.cover.question != restarts.NoQuestion {
+		b.cover.answer = questionCommand(ctx)
+		cmds = append(cmds, b.cover.answer)
 	}
 	var wait *redis.IntCmd
 	if r.need > 0 {
@@ -120,10 +125,6 @@ func (t *Transport) execReplicated(ctx context.Context, pipe redis.Pipeliner, s 
 	}
 	exec(ctx, pipe, cmds)
 	r.seen.RepliedAt = time.Now()
-	if about != nil && (about.Err() == nil || mayConcernCommand(about.Err())) {
-		s.isDescribed.Store(true)
-		s.wakeups.areNeeded.Store(strings.Contains(about.Val(), "io_threads_active:1"))
-	}
 	if wait != nil {
 		r.recordWait(wait)
 	}

@@ -93,7 +93,7 @@ func (r *routeState) maySpareConn() bool {
 // requestRouteLocked chooses the route of b, and opens a connection in the background if the choice asks for one. It returns
 // false if b must wait, and has then set the timer if only time is missing.
 func (s *server) requestRouteLocked(now time.Time, b *batch, hasFollowers bool) (_ route, ok bool) {
-	c, maySingle := &s.conns, len(b.cmds) == 1 && b.class != replicated && !b.asksRole && !b.needsNode
+	c, maySingle := &s.conns, len(b.cmds) == 1 && b.class != replicated && !b.asksRole && (!b.needsNode || b.isAside)
 	if b.isInline { // it fails quickly, and looking at the pools would slow the fast path
 		return route{pool: mainPool, isSingle: true}, true
 	}

@@ -41,7 +41,7 @@ func (t *Transport) followRedirection(ctx context.Context, s *server, c *script.
 
 // locate returns the server of a call. It loads a cluster's topology if INFO or WAIT needs the node.
 func (t *Transport) locate(ctx context.Context, c *script.Call) (*server, error) {
-	if s := t.serverOf(c.Keys[0]); s.node != nil || c.IsGrant == nil || !s.MayWait() {
+	if s := t.serverOf(c.Keys[0]); s.node != nil || c.IsGrant == nil {
 		return s, nil
 	}
 	node, err := t.masterFor(ctx, c.Keys[0])

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/holdfast-go/holdfast/internal/replicas"
+	"github.com/holdfast-go/holdfast/internal/restarts"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/throttle"
@@ -25,7 +26,8 @@ type server struct {
 	// that a slow replica doesn't hold back that work.
 	gates []*throttle.Gate
 
-	replicas *replicas.Rule     // nil unless the client has KnownReplicas
+	replicas *replicas.Rule // nil unless the client has KnownReplicas
+	restarts *restarts.Rule
 	firstUse singleflight.Group // what the first commands share
 
 	// reloadSlots makes a cluster client reload its slot map in the background. It is nil unless the server is a node.
@@ -33,7 +35,6 @@ type server struct {
 
 	stop func() bool // lets the server be collected before the client is closed
 
-	isDescribed    atomic.Bool // it has answered or refused INFO server
 	discards       discards
 	isMainPoolBusy atomic.Bool           // when the latest batch left, the application was using all its connections
 	lastErr        atomic.Pointer[error] // see Err
@@ -46,13 +47,15 @@ type server struct {
 	movedAt   time.Time // of the last reply that arrived while others waited for their turn
 	pausedAt  time.Time // see PausedAt
 	wakeups   wakeups
+	asking    asking
 	// reloadedAt is when the server's silence last caused a reload of the slot map.
 	reloadedAt time.Time
 	timer      *time.Timer
 	timerAt    time.Time // zero unless the timer is set
 }
 
-func newServer(cfg *Config, node, client redis.UniversalClient) *server {
+func (t *Transport) newServer(node, client redis.UniversalClient) *server {
+	cfg := &t.cfg
 	s := &server{cfg: cfg, node: node, client: client, conns: conns{pools: poolsOf(node)}}
 	s.batches.size = s.maxBatchSize()
 	name := s.conns.addr
@@ -67,6 +70,7 @@ func newServer(cfg *Config, node, client redis.UniversalClient) *server {
 	if cfg.Replicas.Mode == KnownReplicas {
 		s.replicas = replicas.New(time.Now(), gate.Log)
 	}
+	s.restarts = restarts.New(gate.Log, &t.lineage)
 	s.stop = context.AfterFunc(cfg.Tasks.Context(), s.onTimer) // all batches of a closed client leave
 	return s
 }
@@ -106,7 +110,7 @@ func (t *Transport) serverAt(node *redis.Client) *server {
 		if s != nil {
 			s.stop()
 		}
-		t.nodes[addr] = newServer(&t.cfg, node, node)
+		t.nodes[addr] = t.newServer(node, node)
 		t.nodes[addr].nodeAddr = addr
 		t.nodes[addr].reloadSlots = func() { t.cluster.ReloadState(context.Background()) }
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/clock"
+	"github.com/holdfast-go/holdfast/internal/restarts"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/timeouts"
@@ -40,6 +41,8 @@ type Config struct {
 	// Recovered is called at the first reply after a failure. disconnected reports that the failure may mean
 	// that commands now go to another server. It may be nil.
 	Recovered func(disconnected bool)
+	// Replaced is called when another process has become a server, as after a restart. It must not block, and may be nil.
+	Replaced func(script.Server)
 }
 
 // Transport sends the commands of one client.
@@ -54,6 +57,8 @@ type Transport struct {
 	nodesMu       sync.Mutex
 	nodes         map[string]*server       // of a cluster, by address
 	unlisted      map[string]*redis.Client // see unlistedNode
+
+	lineage restarts.Lineage
 
 	inline          inlineState
 	hasCheckedHooks atomic.Bool                     // see checkClusterHooks
@@ -73,9 +78,9 @@ func New(rdb redis.UniversalClient, cfg Config) *Transport {
 	t.inline.isAllowed = allowsInline(t.bare)
 	t.cluster, _ = t.bare.(*redis.ClusterClient)
 	if t.cluster != nil {
-		t.defaultServer = newServer(&t.cfg, nil, nil)
+		t.defaultServer = t.newServer(nil, nil)
 	} else {
-		t.defaultServer = newServer(&t.cfg, t.bare, rdb)
+		t.defaultServer = t.newServer(t.bare, rdb)
 	}
 	if t.cluster != nil || !cfg.CheckRole {
 		t.recordRole(roleHidden)

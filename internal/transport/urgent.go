@@ -51,7 +51,7 @@ func (t *Transport) sendUrgently(ctx context.Context, s *server, calls []batched
 	}
 	for _, c := range calls {
 		b.cmds = append(b.cmds, t.commandOf(ctx, c.call, c.text, load))
-		if c.call.IsGrant != nil {
+		if c.call.IsGrant != nil || c.call.IsRecheck {
 			b.key = c.call.Keys[0]
 		}
 	}

@@ -25,7 +25,7 @@ type wakeups struct {
 // scheduleWakeupLocked starts the schedule again, because b leaves. That wakes the server too, so a busy client sends no PING.
 func (s *server) scheduleWakeupLocked(b *batch) {
 	w := &s.wakeups
-	if b.isWakeup || !w.areNeeded.Load() || s.batches.byClass[replicated].inFlight == 0 {
+	if b.isAside || !w.areNeeded.Load() || s.batches.byClass[replicated].inFlight == 0 {
 		return
 	}
 	w.interval = s.batches.byClass[plain].roundTrip + wakeupMargin
@@ -70,7 +70,7 @@ func (s *server) startWakeup() *batch {
 	if free[idle.pool].idle <= 0 || s.batches.waiting() > 0 || s.batches.byClass[readOnly].inFlight > 0 {
 		return nil
 	}
-	b := &batch{class: readOnly, isUrgent: true, isWakeup: true, cmds: []redis.Cmder{newCommand(context.Background(), "ping")}}
+	b := &batch{class: readOnly, isUrgent: true, isAside: true, cmds: []redis.Cmder{newCommand(context.Background(), "ping")}}
 	s.startLocked(now, b, idle)
 	return b
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/restarts"
 )
 
 // write hands a batch that has left the queue of s to go-redis, and blocks until each command has its result.
@@ -23,7 +25,12 @@ func (t *Transport) write(ctx context.Context, s *server, b *batch) {
 	}
 	s = t.targetOf(s, b)
 	b.server = s
-	isReplicated, rdb := b.class == replicated || b.key != "" && s.node != nil && s.MayWait(), t.clientFor(s, b)
+	if b.key != "" && s.node != nil {
+		b.cover.plan(s, b.route.opens)
+		defer t.coverGrants(ctx, s, b)
+	}
+	hasAppendix := b.cover.question != restarts.NoQuestion || b.key != "" && s.node != nil && s.MayWait()
+	isReplicated, rdb := b.class == replicated || hasAppendix, t.clientFor(s, b)
 	if b.route.isSingle && !isReplicated {
 		b.cmds[0].SetErr(rdb.Process(ctx, b.cmds[0]))
 		return
@@ -59,11 +66,11 @@ func (r route) pipeline(ctx context.Context, rdb redis.UniversalClient, send fun
 }
 
 // clientFor returns the client for a batch. A cluster client would send INFO and WAIT, which have no key, to any node, and can't
-// borrow a connection. It would also take a grant from a node without replicas to one that has some, without WAIT. The senders of
+// borrow a connection. It would also take a grant to another node, without WAIT or a question about a restart. The senders of
 // the batches that bypass it follow redirections themselves.
 func (t *Transport) clientFor(s *server, b *batch) redis.UniversalClient {
-	mayNeedReplicas := b.class == replicated || b.key != "" && s.node != nil && t.cfg.Replicas.Mode != NoReplicas
-	if t.cluster == nil || !mayNeedReplicas && !b.needsNode && !b.route.borrows {
+	hasGrants := b.class == replicated || b.key != "" && s.node != nil
+	if t.cluster == nil || !hasGrants && !b.needsNode && !b.route.borrows {
 		return t.rdb
 	}
 	return s.node

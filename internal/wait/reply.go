@@ -214,6 +214,7 @@ func (q *queue) applyVerdictLocked(now time.Time, status sched.Status) {
 		item = item.Next()
 		switch {
 		case w.seq > q.last.lastSeq:
+		case w.isSingleAttempt() && errors.Is(q.last.err, script.ErrPaused): // it outlasts the pause
 		case q.last.err != nil:
 			q.endLocked(w, q.last.err)
 		case q.refusesLocked(w):
@@ -226,6 +227,8 @@ func (q *queue) applyVerdictLocked(now time.Time, status sched.Status) {
 	}
 	switch {
 	case q.line.Len() == 0:
+	case errors.Is(q.last.err, script.ErrPaused): // the command has given way
+		q.wakeAtLocked(now.Add(script.MaxBackoff / 2))
 	case q.last.err != nil:
 		q.backoff = backoff.After(q.backoff)
 		q.wakeAtLocked(now.Add(q.backoff))

@@ -100,7 +100,7 @@ func TestReplicasConfirm(t *testing.T) {
 			scripts := sent.Count("evalsha", "eval") // more than two if the lease is topped up after a slow acquire
 			require.GreaterOrEqual(t, scripts, int64(2))
 			require.Equal(t, n*(scripts-1), sent.Count("wait"), "all but the release wait for the replica")
-			require.Equal(t, scripts+sent.Count("wait"), sent.Total()+sent.Count("info"))
+			require.Equal(t, scripts+sent.Count("wait"), sent.Total())
 		})
 	}
 }

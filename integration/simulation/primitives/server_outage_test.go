@@ -225,10 +225,11 @@ func TestErrorSuppressedByAHookIsStillAnError(t *testing.T) {
 		rdb := s.Dial(0, bubble.RoundTrip, failFast)
 		rdb.AddHook(swallow{})
 		c := s.Client(rdb, holdfast.WithoutReplicas()) // it sends single commands, whose errors a hook can hide
+		h := s.lock(c.Lock("held"))
 		s.disconnect(c)
+		require.ErrorContains(s, h.Unlock(s.Ctx), "hook")
 		_, err := c.Lock("n").TryLock(s.Ctx)
 		require.ErrorIs(s, err, holdfast.ErrUnavailable)
-		require.ErrorContains(s, err, "hook")
 		_, err = s.Client(rdb).Lock("n").TryLock(s.Ctx)
 		require.ErrorIs(s, err, holdfast.ErrUnavailable)
 		require.ErrorIs(s, c.Semaphore("n").TryAcquire(s.Ctx, 1), holdfast.ErrUnavailable)

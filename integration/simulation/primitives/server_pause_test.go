@@ -170,6 +170,7 @@ func TestPauseIsNotLoggedAsASlowServer(t *testing.T) {
 
 // wakesWait makes INFO server say info, and returns the rule that counts the PINGs.
 func wakesWait(proxy *faultproxy.Proxy, info string) *faultproxy.Fault {
+	info = "run_id:1\r\n" + info
 	proxy.Add(faultproxy.Rule{Match: faultproxy.Subcommand("info", "server"), Do: faultproxy.Rewrite(func(string) string {
 		return fmt.Sprintf("$%d\r\n%s\r\n", len(info), info)
 	})})

@@ -11,6 +11,7 @@ import (
 	"bytes"
 	"crypto/sha1"
 	"encoding/hex"
+	"fmt"
 	"io"
 	"net"
 	"strings"
@@ -37,6 +38,9 @@ type Server struct {
 	after   func(command []string)    // see AfterCommand
 	replica *Replica                  // nil if it has none
 
+	restarts  int // guarded by busy, like startedAt
+	startedAt time.Time
+
 	mu       sync.Mutex
 	off      time.Duration     // of its clock
 	scripts  map[string]string // by hash
@@ -49,7 +53,7 @@ type Server struct {
 
 // New starts a server, without a port.
 func New() (*Server, error) {
-	s := &Server{mini: miniredis.NewMiniRedis(), inner: newInner(), scripts: make(map[string]string)}
+	s := &Server{mini: miniredis.NewMiniRedis(), inner: newInner(), scripts: make(map[string]string), startedAt: time.Now()}
 	s.mini.ClockTTL(true)
 	first, err := s.mini.Dial()
 	if err != nil {
@@ -97,6 +101,13 @@ func (c countingConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
+// Restart gives the server a new run ID and uptime, and empties its cache of scripts. It keeps the data. The caller cuts the
+// clients' connections.
+func (s *Server) Restart() {
+	s.Exclusively(func() { s.restarts, s.startedAt = s.restarts+1, time.Now() })
+	s.Run([]string{"SCRIPT", "FLUSH"})
+}
+
 // hook runs before every command, those of scripts included, and in its place.
 func (s *Server) hook(c *mini.Peer, cmd string, args ...string) bool {
 	caller := c
@@ -125,6 +136,9 @@ func (s *Server) hook(c *mini.Peer, cmd string, args ...string) bool {
 	switch {
 	case cmd == "INFO" && len(args) == 1 && strings.EqualFold(args[0], "replication"):
 		c.WriteBulk(s.infoReplicationLocked())
+		return true
+	case cmd == "INFO" && len(args) == 1 && strings.EqualFold(args[0], "server"):
+		c.WriteBulk(fmt.Sprintf("# Server\r\nrun_id:%040d\r\nuptime_in_seconds:%d\r\n", s.restarts, time.Since(s.startedAt)/time.Second))
 		return true
 	case cmd == "EVAL" && len(args) > 1:
 		eval(c, args[0], s.Load(args[0]), args[1:], call)

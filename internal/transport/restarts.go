@@ -1,0 +1,201 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"net"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/replicas"
+	"github.com/holdfast-go/holdfast/internal/restarts"
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/timeouts"
+)
+
+// This file sends the questions that package restarts asks for: in a batch of grants, just after one, or alone.
+
+// maxFollowUps is how many questions may follow a batch. The rule decides about any run ID by then.
+const maxFollowUps = 3
+
+// cover is the part of a batch of grants that concerns restarts.
+type cover struct {
+	question restarts.Question
+	newHolds restarts.Admission
+	pools    restarts.Pools
+	answer   *redis.StringCmd
+}
+
+// plan decides whether the batch has a question.
+func (c *cover) plan(s *server, opens bool) {
+	c.pools = s.poolCounts()
+	expected := c.pools
+	if opens {
+		expected = withNewConn(expected)
+	}
+	c.question = s.restarts.Plan(time.Now(), expected)
+}
+
+func withNewConn(p restarts.Pools) restarts.Pools {
+	return restarts.Pools{Misses: p.Misses + 1, Closed: p.Closed, Open: p.Open + 1}
+}
+
+// poolCounts returns the counts of both pools of go-redis. A wrapper, or a cluster without a slot map, has none.
+func (s *server) poolCounts() (p restarts.Pools) {
+	if s.node == nil {
+		return p
+	}
+	if stats := s.node.PoolStats(); stats != nil {
+		p = restarts.Pools{Misses: stats.Misses, Closed: stats.StaleConns, Open: stats.TotalConns}
+		if own := stats.PipelineStats; own != nil {
+			p = restarts.Pools{Misses: p.Misses + own.Misses, Closed: p.Closed + own.StaleConns, Open: p.Open + own.TotalConns}
+		}
+	}
+	return p
+}
+
+func questionCommand(ctx context.Context) *redis.StringCmd {
+	return redis.NewStringCmd(ctx, "info", "server")
+}
+
+// coverGrants tells the rule what a batch has shown, and sets the admission of its new holds. If no answer covers those, it asks.
+// The batch is still in flight, so the question can use its connection.
+func (t *Transport) coverGrants(ctx context.Context, s *server, b *batch) {
+	c := &b.cover
+	seen := restarts.Batch{SentAt: b.sentAt, Question: c.question, Pools: c.pools, Service: restarts.Unserved}
+	if b.hasRun() {
+		seen.Service = restarts.Served
+	}
+	var count *replicas.Count
+	if b.replication != nil {
+		count = b.replication.seen.Count
+	}
+	if after := s.poolCounts(); c.answer == nil || b.route.opens && after == withNewConn(c.pools) {
+		seen.Pools = after
+	}
+	if c.answer != nil {
+		seen.Response, seen.Answer = responseOf(c.answer.Val(), c.answer.Err(), seen.Service)
+	}
+	c.newHolds = t.observe(s, &seen, count)
+	for i := 0; i < maxFollowUps && c.newHolds == restarts.Unproven && b.hasGrant(isNewHold) && ctx.Err() == nil; i++ {
+		c.newHolds, _ = t.ask(ctx, s, func(cmds []redis.Cmder) { // after an error, the holds stay unproven
+			b.route.pipeline(ctx, s.client, func(pipe redis.Pipeliner) { exec(ctx, pipe, cmds) })
+		})
+	}
+}
+
+// responseOf interprets the outcome of a question. Beside a script that has run, any error reply is a refusal.
+func responseOf(info string, err error, service restarts.Service) (restarts.Response, restarts.Answer) {
+	answer, ok := restarts.ParseAnswer(info)
+	switch {
+	case ok:
+		return restarts.Answered, answer
+	case err == nil, service == restarts.Served && IsReply(err), service == restarts.NoScripts && isRefusal(err):
+		return restarts.Refused, answer
+	case script.IsBrokenConn(err):
+		return restarts.HungUp, answer
+	}
+	return restarts.NoResponse, answer
+}
+
+// observe passes a batch to the rule, and starts what the rule then asks for. count may be nil.
+func (t *Transport) observe(s *server, seen *restarts.Batch, count *replicas.Count) restarts.Admission {
+	seen.RepliedAt = time.Now()
+	if count != nil {
+		seen.History, seen.FormerHistory = count.History, count.FormerHistory
+	}
+	if seen.Response == restarts.Answered {
+		s.wakeups.areNeeded.Store(seen.Answer.HasIOThreads)
+	}
+	next := s.restarts.Observe(seen)
+	if next.ChecksHolds && t.cfg.Replaced != nil {
+		t.cfg.Replaced(s)
+	}
+	if next.AsksAlone {
+		t.askInBackground(s)
+	}
+	return next.NewHolds
+}
+
+// ask asks s with send, unless the rule has no question. It returns the error of a question without a response.
+func (t *Transport) ask(ctx context.Context, s *server, send func([]redis.Cmder)) (restarts.Admission, error) {
+	seen := restarts.Batch{SentAt: time.Now(), Pools: s.poolCounts()}
+	if seen.Question = s.restarts.PlanAlone(seen.SentAt); seen.Question == restarts.NoQuestion {
+		return restarts.Admitted, nil
+	}
+	question, info := newCommand(ctx, "info", "server"), countCommand(ctx) // go-redis doesn't retry the first
+	cmds := []redis.Cmder{question}
+	if seen.Question == restarts.FullQuestion {
+		cmds = append(cmds, info)
+	}
+	send(cmds)
+	text, _ := question.Val().(string)
+	seen.Response, seen.Answer = responseOf(text, question.Err(), restarts.NoScripts)
+	admission := t.observe(s, &seen, countOf(info, seen.SentAt))
+	if seen.Response == restarts.Answered || seen.Response == restarts.Refused {
+		return admission, nil
+	}
+	return admission, question.Err()
+}
+
+// asking is the goroutine that asks a server alone. There is at most one, so a server that stalls has one question to answer.
+type asking struct {
+	isRunning bool
+	until     time.Time // no failed question is repeated after that
+}
+
+// AskAboutRestart implements script.Transport.
+func (t *Transport) AskAboutRestart(key string) {
+	if s := t.serverOf(key); s.node != nil {
+		t.askInBackground(s)
+	} else {
+		t.cluster.ReloadState(context.Background())
+	}
+}
+
+func (t *Transport) askInBackground(s *server) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.asking.until = time.Now().Add(restarts.AskInterval)
+	if !s.asking.isRunning {
+		s.asking.isRunning = t.cfg.Tasks.Go(func() {
+			for isOver := false; !isOver; {
+				isOver = s.stopAsking(t.askAlone(t.cfg.Tasks.Context(), s))
+			}
+		})
+	}
+}
+
+// stopAsking reports whether the goroutine of askInBackground ends.
+func (s *server) stopAsking(isSettled bool) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.asking.isRunning = !isSettled && time.Now().Before(s.asking.until) && !s.isClosed()
+	return !s.asking.isRunning
+}
+
+// askAlone sends one question in a batch of its own, and reports whether no other needs to follow. After a failure it closes the
+// idle connections, which may all be dead, and blocks until the next question is due.
+func (t *Transport) askAlone(ctx context.Context, s *server) (isSettled bool) {
+	began := time.Now()
+	admission, err := t.ask(ctx, s, func(cmds []redis.Cmder) {
+		b := &batch{class: readOnly, isUrgent: true, isAside: true, mayOpen: true, needsNode: true, canceled: ctx.Done(), cmds: cmds}
+		if s.conns.hasTLS { // or a stall would cost every idle holder a handshake
+			b.timeout = timeouts.DefaultStall
+		}
+		t.sendBatch(ctx, s, "", b)
+	})
+	if err == nil {
+		return admission != restarts.Unproven
+	}
+	if _, hasUsedConn := errors.AsType[*net.OpError](err); hasUsedConn && !isDial(err) || script.IsBrokenConn(err) {
+		s.discardIdleConns(began)
+	}
+	if t.cluster != nil {
+		t.followPrimary(s)
+	}
+	task.Sleep(restarts.RetryInterval, ctx.Done())
+	return false
+}
