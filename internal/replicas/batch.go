@@ -22,12 +22,19 @@ type Batch struct {
 type Next struct {
 	Probe   *Probe
 	Inquiry *Inquiry
+	Survey  *Survey
 }
 
 // Observe records a batch that was sent with a Plan.
 func (r *Rule) Observe(b Batch) Next {
 	r.mu.Lock()
 	defer r.unlock()
+	if b.Count != nil {
+		r.noteSuccessionLocked(b.Count)
+	}
+	if r.isRetiredLocked(b.Count) {
+		return Next{}
+	}
 	switch {
 	case b.LacksWait != nil:
 		r.turnOffLocked(b.RepliedAt, b.LacksWait)
@@ -40,10 +47,12 @@ func (r *Rule) Observe(b Batch) Next {
 	case b.HidesCount:
 		r.onHiddenLocked(b.RepliedAt)
 	}
+	var survey *Survey
 	if b.HasGrant && b.Need > 0 {
 		r.onAcknowledgedLocked(b.Acks, b.SentAt)
+		survey = r.startSurveyLocked(b.RepliedAt)
 	}
-	return Next{Probe: r.startProbeLocked(b.RepliedAt), Inquiry: r.startInquiryLocked(b.RepliedAt)}
+	return Next{Probe: r.startProbeLocked(b.RepliedAt), Inquiry: r.startInquiryLocked(b.RepliedAt), Survey: survey}
 }
 
 // An Admission says whether a grant counts.
@@ -56,11 +65,13 @@ const (
 	Outdated                 // the need has risen since it was sent, so it must be sent again
 	AwaitsCount              // the server has sent no count of a primary yet
 	AwaitsProbe              // the server hides its replicas, and no probe has counted them yet
+	AwaitsCensus             // see OnCensus
+	Retired                  // the server has been replaced as the primary
 	ActiveReplica            // the server is a replica that accepts writes, and another may grant the same
 )
 
 func (a Admission) String() string {
-	return [...]string{"admitted", "unacknowledged", "outdated", "awaits a count", "awaits a probe", "active replica"}[a]
+	return [...]string{"admitted", "unacknowledged", "outdated", "awaits a count", "awaits a probe", "awaits a census", "retired", "active replica"}[a]
 }
 
 // Admit returns whether the grants of a batch count now. It changes nothing.
@@ -74,6 +85,10 @@ func (r *Rule) Admit(b *Batch) Admission {
 		return AwaitsProbe
 	case r.state == Uncounted:
 		return AwaitsCount
+	case r.isRetiredLocked(b.Count):
+		return Retired
+	case r.awaitsCensus:
+		return AwaitsCensus
 	case b.Acks < b.Need:
 		return Unacknowledged
 	case b.Acks < r.need:

@@ -23,6 +23,8 @@ type Count struct {
 	FormerHistory string
 	// Online is the replicas that have finished their first synchronization, in the order of their addresses.
 	Online []Replica
+	// Listed is how many replicas are connected, in any state.
+	Listed int
 	// Stateless is how many replicas are listed without a state, as by Kvrocks. The rule doesn't wait for them.
 	Stateless int
 }
@@ -52,6 +54,7 @@ func ParseCount(info string) (c Count, ok bool) {
 		case name == "role":
 			c.IsPrimary, c.IsActiveReplica = value == "master", value == "active-replica"
 		case name == "connected_slaves":
+			c.Listed, _ = strconv.Atoi(value) // 0 at worst makes a new client wait
 			ok = true
 		case name == "master_replid":
 			c.History = value

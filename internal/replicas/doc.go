@@ -14,7 +14,10 @@
 //   - A count is a reply to INFO replication (count.go). It travels in the batch of a grant.
 //   - A probe is a write and a WAIT that no caller waits for. It shows how many replicas keep up.
 //   - A shortfall is a WAIT or a count that has shown fewer replicas than the need.
-//   - The witnesses are the sentinels (sentinels.go), or the primaries of a cluster (cluster.go). A plain address has none.
+//   - The witnesses are the sentinels (sentinels.go), or the primaries of a cluster (cluster.go). A client that can't ask
+//     the sentinels listens to their hellos (hellos.go), if a survey has found any (survey.go).
+//   - The census compares a new client's count with the replicas that the witnesses know (census.go).
+//   - A retired primary is one whose successor is known, and that may still answer (retired.go).
 //
 // # States
 //
@@ -27,7 +30,7 @@
 // # Use
 //
 // [Rule.Plan] says what a batch must carry. [Rule.Observe] takes all that the batch has shown, and returns the work that is due:
-// a [Probe] or an [Inquiry]. Only those values can report their outcomes, so the caller has no order to get wrong. [Rule.Admit]
+// a [Probe], an [Inquiry] or a [Survey]. Only those values can report their outcomes, so the caller has no order to get wrong. [Rule.Admit]
 // says whether the batch's grants count.
 //
 // rule.go has the states and the counts, and batch.go applies a batch. inquiry.go and lower.go leave Doubting, raise.go has the
@@ -41,4 +44,6 @@
 //     together with that replica.
 //   - Not waiting for renewals. A primary that is cut off would keep its holder alive.
 //   - Starting again from the count of a new primary. Some connections may still lead to the old primary.
+//   - Behind a plain address, trying a fresh connection, or asking the former replica. The address may move seconds later. The
+//     second would also send credentials to an address that a server announces.
 package replicas

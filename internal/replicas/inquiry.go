@@ -84,17 +84,24 @@ func (q *Inquiry) OnProbe(need int, got ProbeResult) {
 }
 
 // OnRecount records the outcome of the step Recount, and then gives up the replicas that the witnesses allow. count is nil if the
-// server hides it, but has said in another way that it is a primary.
-func (q *Inquiry) OnRecount(now time.Time, count *Count, judge Judge) {
+// server hides it, but has said in another way that it is a primary. OnRecount reports whether the server is the current primary.
+func (q *Inquiry) OnRecount(now time.Time, count *Count, judge Judge) (isPrimary bool) {
 	r := q.rule
 	r.mu.Lock()
 	defer r.unlock()
 	if count != nil {
+		r.noteSuccessionLocked(count)
+	}
+	switch {
+	case r.isRetiredLocked(count):
+		return false
+	case count != nil:
 		r.onCountLocked(*count)
-	} else if !r.isHidden {
+	case !r.isHidden:
 		r.onHiddenLocked(now)
 	}
-	if count == nil || count.IsPrimary {
+	if isPrimary = count == nil || count.IsPrimary; isPrimary {
 		r.lowerLocked(now, judge)
 	}
+	return isPrimary
 }

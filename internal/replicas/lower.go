@@ -13,6 +13,8 @@ const (
 	Unconfirmed Verdict = iota
 	// Replaced means that they name another primary.
 	Replaced
+	// Overheard means that enough have been heard to name the primary, by a client with a plain address.
+	Overheard
 	// Probable means that enough have heard from the primary, but a failover that has just begun could be unknown to those that
 	// have answered. It is also the verdict if there are no witnesses.
 	Probable
@@ -21,7 +23,7 @@ const (
 )
 
 func (v Verdict) String() string {
-	return [...]string{"unconfirmed", "replaced", "probable", "confirmed"}[v]
+	return [...]string{"unconfirmed", "replaced", "overheard", "probable", "confirmed"}[v]
 }
 
 // A Judge returns the verdict for a shortfall that ended at the given time. It must not block.
@@ -34,13 +36,16 @@ const (
 	// failoverTime is how long a manual failover may take to become known. A shortfall must have lasted that long, unless its
 	// verdict is Confirmed and another replica acknowledges.
 	failoverTime = 2 * time.Second
+	// overhearTime is failoverTime for the verdict Overheard. After a manual failover, most sentinels go on naming the old primary
+	// for over 2 s. A failover client needs less, because it asks a sentinel when it dials.
+	overhearTime = 4 * time.Second
 	// abandonTime is how long a doubt outlasts the last grant, so that nobody asks about a server that is out of use.
 	abandonTime = 15 * time.Second
 	// staleTime is the age from which a shortfall must be seen again before it lowers the need. Under load that happens with
 	// each WAIT that times out.
 	staleTime = MaxWait + MaxWait/2
 	// relapseTime is how long a doubt may outlast its latest shortfall, although grants are acknowledged. See onAcknowledgedLocked.
-	relapseTime = 3 * time.Second
+	relapseTime = overhearTime + MaxWait
 	// stallTime is the duration of a WAIT from which the primary itself must have stalled. Redis ends a WAIT up to 100 ms late.
 	stallTime = MaxWait + 200*time.Millisecond
 )
@@ -124,8 +129,8 @@ func (r *Rule) endDoubtLocked() {
 // explainedLocked returns how many of the shortfalls can't be due to a failover.
 func (r *Rule) explainedLocked(now time.Time, judge Judge) int {
 	for i, s := range slices.Backward(r.doubt.shortfalls) {
-		verdict, hasLasted := judge(s.ended), now.Sub(s.began) >= failoverTime
-		if verdict >= Probable && hasLasted || verdict == Confirmed && s.acks > 0 {
+		switch verdict, lasted := judge(s.ended), now.Sub(s.began); {
+		case verdict == Confirmed && s.acks > 0, verdict >= Probable && lasted >= failoverTime, verdict == Overheard && lasted >= overhearTime:
 			return i + 1
 		}
 	}

@@ -50,6 +50,7 @@ func (r *Rule) raiseLocked(need int) {
 	p := &r.probes
 	r.need, p.isWanted = need, false
 	r.awaited, _ = r.count.Split(need)
+	r.surveys.at = time.Time{}
 	if p.formerNeed > 0 {
 		r.logRaised()
 	}

@@ -56,10 +56,16 @@ type Rule struct {
 	doubt    doubt
 	probes   probes
 	relapses relapses
+	surveys  surveys
+	retired  retirement
+	// awaitsCensus means that no grant counts before OnCensus.
+	awaitsCensus bool
 }
 
-// New returns a rule in the state Uncounted.
-func New(now time.Time, log *slog.Logger) *Rule { return &Rule{log: log, epoch: now} }
+// New returns a rule in the state Uncounted. hasCensus says whether the client can ask sentinels or a slot map.
+func New(now time.Time, log *slog.Logger, hasCensus bool) *Rule {
+	return &Rule{log: log, epoch: now, awaitsCensus: hasCensus}
+}
 
 // unlock publishes what the fast path reads, and releases the mutex.
 func (r *Rule) unlock() {
@@ -67,7 +73,7 @@ func (r *Rule) unlock() {
 	if r.isHidden && r.probes.at.Before(until) {
 		until = r.probes.at
 	}
-	if r.state == Uncounted || r.need > 0 {
+	if r.state == Uncounted || r.need > 0 || r.awaitsCensus {
 		until = r.epoch
 	}
 	r.sharedNeed.Store(int64(r.need))
@@ -116,7 +122,7 @@ func (r *Rule) Plan(now time.Time) Plan {
 	defer r.unlock()
 	r.usedAt = now
 	reliesOnCounts := !r.isHidden && r.state != Off
-	isStale := r.state == Uncounted || now.Sub(r.count.AskedAt) >= restTime
+	isStale := r.state == Uncounted || now.Before(r.retired.until) || now.Sub(r.count.AskedAt) >= restTime
 	counts := !now.Before(r.countAt) || reliesOnCounts && isStale
 	if counts && !reliesOnCounts {
 		r.countAt = now.Add(refusalInterval)
@@ -134,6 +140,13 @@ func (r *Rule) onCountLocked(c Count) {
 	}
 	previous := r.count
 	r.count, r.isHidden, r.countAt = c, false, c.AskedAt.Add(countInterval)
+	if c.AskedAt.Before(r.retired.until) {
+		r.countAt = c.AskedAt
+	}
+	if c.History != previous.History {
+		r.surveys.onNewPrimary()
+	}
+	r.surveys.noteReplicas(&c)
 	switch {
 	case r.state == Off:
 		r.countAt = c.AskedAt.Add(refusalInterval)
@@ -168,6 +181,7 @@ func (r *Rule) startLocked(c *Count) {
 
 // onHiddenLocked records that the server refuses INFO or leaves its replicas out.
 func (r *Rule) onHiddenLocked(now time.Time) {
+	r.awaitsCensus = false // there is no count to compare
 	r.isHidden, r.count, r.countAt = true, Count{}, now.Add(refusalInterval)
 }
 

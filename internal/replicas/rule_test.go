@@ -29,6 +29,7 @@ type bench struct {
 	// What the rule has asked for, and the test has yet to do.
 	probe   *Probe
 	inquiry *Inquiry
+	survey  *Survey
 }
 
 // newBench returns a rule that has counted replicas with the given lags in seconds.
@@ -40,7 +41,7 @@ func newBench(t *testing.T, lags ...int) *bench {
 
 func newUncounted(t *testing.T) *bench {
 	b := &bench{t: t, now: time.Unix(1e9, 0), history: "first"}
-	b.Rule = New(b.now, slog.New(slog.NewTextHandler(&b.lines, nil)))
+	b.Rule = New(b.now, slog.New(slog.NewTextHandler(&b.lines, nil)), false)
 	return b
 }
 
@@ -51,12 +52,13 @@ func (b *bench) observe(batch Batch) {
 	require.False(b.t, next.Probe != nil && b.probe != nil, "a second probe")
 	require.False(b.t, next.Inquiry != nil && b.inquiry != nil, "a second inquiry")
 	b.probe, b.inquiry = cmp.Or(next.Probe, b.probe), cmp.Or(next.Inquiry, b.inquiry)
+	b.survey = cmp.Or(next.Survey, b.survey)
 }
 
 func (b *bench) countOf(lags ...int) *Count {
-	c := &Count{AskedAt: b.now, RepliedAt: b.now, IsPrimary: true, History: b.history}
+	c := &Count{AskedAt: b.now, RepliedAt: b.now, IsPrimary: true, History: b.history, Listed: len(lags)}
 	for i, lag := range lags {
-		c.Online = append(c.Online, Replica{Addr: fmt.Sprint("replica", i), Lag: time.Duration(lag) * time.Second})
+		c.Online = append(c.Online, Replica{Addr: fmt.Sprint("replica", i, ":1"), Lag: time.Duration(lag) * time.Second})
 	}
 	return c
 }
@@ -413,7 +415,7 @@ func TestParseCount(t *testing.T) {
 		"slave2:ip=10.0.0.3,port=1,state=wait_bgsave,offset=0,lag=0\r\nslave3:ip=10.0.0.4,port=1,offset=9,lag=0\r\nmaster_replid:abc\r\n")
 	require.True(t, ok)
 	online := []Replica{{"10.0.0.1:1", 0, 9}, {"10.0.0.2:1", 5 * time.Second, 9}}
-	require.Equal(t, Count{IsPrimary: true, History: "abc", Online: online, Stateless: 1}, c)
+	require.Equal(t, Count{IsPrimary: true, History: "abc", Online: online, Listed: 4, Stateless: 1}, c)
 
 	for _, hidden := range []string{"", "# Replication\r\nrole:master\r\n"} {
 		_, ok = ParseCount(hidden)
@@ -423,13 +425,13 @@ func TestParseCount(t *testing.T) {
 
 func TestLogNamesTheReplicaThatIsGivenUp(t *testing.T) {
 	for name, online := range map[string][]Replica{
-		"it has left": {{Addr: "replica1"}},
-		"it hangs":    {{Addr: "replica0", Offset: 1}, {Addr: "replica1", Offset: 2}},
+		"it has left": {{Addr: "replica1:1"}},
+		"it hangs":    {{Addr: "replica0:1", Offset: 1}, {Addr: "replica1:1", Offset: 2}},
 	} {
 		b := newBench(t, 0, 0)
 		b.timesOut(1)
 		b.sees(&Count{AskedAt: b.now, RepliedAt: b.now, IsPrimary: true, History: b.history, Online: online})
 		b.lowers(b.now, Always(Confirmed))
-		require.Equal(t, 1, b.logged("replica=replica0\n"), name)
+		require.Equal(t, 1, b.logged("replica=replica0:1\n"), name)
 	}
 }

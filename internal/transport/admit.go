@@ -14,11 +14,12 @@ import (
 
 // A grant that the server has answered may still not count. Its caller then gets it as a lost reply, and retries or undoes it.
 
-// These pauses end with the next attempt, unless their cause recurs.
+// These pauses usually end with the next attempt.
 const (
 	errUncounted   script.Pause = "the server hasn't said how many replicas it has, or is a replica itself"
 	errCountedLate script.Pause = "counting the replicas has used up a part of the lease"
 	errUnproven    script.Pause = "the server hasn't said whether it has restarted"
+	errRetired     script.Pause = "the address still leads to a server that has been replaced as the primary"
 	errOutdated    script.Pause = "the grant has waited for too few replicas"
 )
 
@@ -59,9 +60,15 @@ func (t *Transport) replicasObjection(ctx context.Context, s *server, key string
 		return nil
 	}
 	admission := s.replicas.Admit(&r.seen)
-	if admission == replicas.AwaitsProbe {
+	if admission == replicas.AwaitsProbe || admission == replicas.AwaitsCensus {
 		began := time.Now()
-		if err := t.probeFirst(ctx, s, key); err != nil {
+		var err error
+		if admission == replicas.AwaitsProbe {
+			err = t.probeFirst(ctx, s, key)
+		} else {
+			err = t.takeCensus(s, key)
+		}
+		if err != nil {
 			return script.Pause("counting the replicas: " + Redact(err).Error()) // its class says nothing about the grant
 		}
 		if time.Since(began) > script.ShortTimeout {
@@ -76,6 +83,9 @@ func (t *Transport) replicasObjection(ctx context.Context, s *server, key string
 		return fmt.Errorf("%w: %d of %d have acknowledged the write; %s", script.ErrSilentReplica, r.seen.Acks, r.need, whenGivenUp)
 	case replicas.Outdated:
 		return errOutdated
+	case replicas.Retired:
+		t.leavePrimary(s)
+		return errRetired
 	case replicas.ActiveReplica:
 		return ErrActiveReplica
 	default:
@@ -90,6 +100,7 @@ func (t *Transport) object(reply *script.Reply, s *server, objection error) {
 	switch {
 	case errors.Is(objection, script.ErrPaused):
 		s.recordPause()
+		s.leaveIfDue()
 	case errors.Is(objection, ErrActiveReplica):
 		reply.Unconfirmed, reply.IsRejected, reply.PartiallyRan = true, true, true
 	default:

@@ -73,6 +73,8 @@
 //	restarts.go                    the questions that package restarts asks for
 //	admit.go                       whether a grant counts, by both packages
 //	replica_inquiry.go, sentinel_witnesses.go   asking a cluster or the sentinels about a silent replica
+//	hellos.go, census.go           hearing sentinels that can't be asked; a new client's check of its count
+//	follow.go                      moving to the current primary
 //	wakeup.go                      waking a WAIT that sleeps, on a server with I/O threads
 //	health.go                      what recent commands say about a server
 //	time_reply.go                  telling a slow server from one that hangs, for Diagnose

@@ -16,8 +16,6 @@ import (
 const (
 	// inquiryTick is how often an inquiry looks at what it has.
 	inquiryTick = 25 * time.Millisecond
-	// followInterval is the least time between two attempts to find the current primary. Each may cost that primary a connection.
-	followInterval = time.Second
 	// followPatience is how long a client without witnesses waits for such an attempt. Its sentinel may hang, and a go-redis
 	// client without ContextTimeoutEnabled then takes longer than a lease.
 	followPatience = 300 * time.Millisecond
@@ -39,18 +37,23 @@ type witnesses interface {
 	close()
 }
 
-type noWitnesses struct{}
+// startInquiry runs an inquiry in the background, unless it is nil. key is any key of s.
+func (t *Transport) startInquiry(s *server, key string, inquiry *replicas.Inquiry) {
+	if inquiry != nil {
+		t.cfg.Tasks.Go(func() { t.inquire(t.cfg.Tasks.Context(), s, key, inquiry) })
+	}
+}
 
-func (noWitnesses) judge(context.Context) replicas.Judge { return nil }
-func (noWitnesses) close()                               {}
-
-// inquire runs an inquiry. key is any key of s.
 func (t *Transport) inquire(ctx context.Context, s *server, key string, inquiry *replicas.Inquiry) {
-	var w witnesses = noWitnesses{}
-	if t.cfg.Sentinels != nil {
+	var w witnesses
+	began, canAsk := time.Now(), t.cfg.Sentinels != nil || t.cluster != nil
+	switch {
+	case t.cfg.Sentinels != nil:
 		w = t.cfg.Sentinels.poll(ctx)
-	} else if t.cluster != nil {
-		w = &clusterWitnesses{transport: t, server: s, key: key, inquiry: inquiry, began: time.Now()}
+	case t.cluster != nil:
+		w = &clusterWitnesses{transport: t, server: s, key: key, inquiry: inquiry, began: began}
+	default:
+		w = newHelloWitnesses(s, inquiry)
 	}
 	defer w.close()
 	for pause := time.Duration(0); task.Sleep(pause, ctx.Done()); {
@@ -61,7 +64,11 @@ func (t *Transport) inquire(ctx context.Context, s *server, key string, inquiry 
 			judge = replicas.Always(replicas.Probable)
 		}
 		step := inquiry.Next(time.Now(), judge)
-		if step != replicas.Finish && (t.cluster != nil || judge(time.Now()) == replicas.Replaced) {
+		switch verdict := judge(began); {
+		case step == replicas.Finish:
+		case !canAsk && (verdict == replicas.Replaced || verdict == replicas.Unconfirmed && time.Since(began) > replicas.HelloTime):
+			t.leavePrimary(s)
+		case t.cluster != nil, verdict == replicas.Replaced:
 			t.followPrimary(s)
 		}
 		switch step {
@@ -76,7 +83,7 @@ func (t *Transport) inquire(ctx context.Context, s *server, key string, inquiry 
 				pause = followInterval / 2
 			}
 		case replicas.Recount:
-			if !hasWitnesses {
+			if !hasWitnesses || !canAsk {
 				task.Sleep(followPatience, t.followPrimary(s))
 			}
 			if !t.recount(ctx, s, key, inquiry, judge) {
@@ -92,8 +99,7 @@ func (t *Transport) recount(ctx context.Context, s *server, key string, inquiry 
 		askedAt, info := time.Now(), countCommand(ctx)
 		t.sendToNode(ctx, s, key, info)
 		if count := countOf(info, askedAt); count != nil {
-			inquiry.OnRecount(time.Now(), count, judge)
-			return count.IsPrimary
+			return inquiry.OnRecount(time.Now(), count, judge)
 		}
 		if !mayConcernCommand(info.Err()) {
 			return false
@@ -102,11 +108,7 @@ func (t *Transport) recount(ctx context.Context, s *server, key string, inquiry 
 	hello := newCommand(ctx, "hello")
 	t.sendToNode(ctx, s, key, hello)
 	got := roleOf(&hello.Cmd)
-	isPrimary := got == rolePrimary || got == roleHidden
-	if isPrimary {
-		inquiry.OnRecount(time.Now(), nil, judge)
-	}
-	return isPrimary
+	return (got == rolePrimary || got == roleHidden) && inquiry.OnRecount(time.Now(), nil, judge)
 }
 
 // sendToNode sends queries that have no key to s, ahead of the batches that wait.
@@ -114,37 +116,9 @@ func (t *Transport) sendToNode(ctx context.Context, s *server, key string, cmds 
 	t.sendBatch(ctx, s, key, &batch{class: readOnly, isUrgent: true, needsNode: true, canceled: ctx.Done(), cmds: cmds})
 }
 
-// followPrimary makes go-redis look for the current primary in the background, and returns a channel that is closed when it has.
-//
-// A failover client asks a sentinel whenever it dials, and closes all its connections if the answer has changed. That is the
-// only way to move a client whose subscription the sentinel refuses.
-func (t *Transport) followPrimary(s *server) <-chan struct{} {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	f, now := &s.following, time.Now()
-	if f.done != nil && (!task.IsClosed(f.done) || now.Sub(f.began) < followInterval) {
-		return f.done
-	}
-	done := make(chan struct{})
-	*f = following{began: now, done: done}
-	follow := func() {
-		defer close(done)
-		if s.reloadSlots != nil {
-			s.reloadSlots()
-		} else if IsFailover(s.node) {
-			redial(s.node.(*redis.Client).Options())
-		}
-	}
-	if !t.cfg.Tasks.Go(follow) {
-		close(done)
-	}
-	return done
-}
-
-// following is the latest attempt of followPrimary.
-type following struct {
-	began time.Time
-	done  chan struct{} // nil before the first
+// sendAside is sendToNode for a query that no grant waits for.
+func (t *Transport) sendAside(ctx context.Context, s *server, cmd redis.Cmder) {
+	t.sendBatch(ctx, s, "", &batch{class: readOnly, isUrgent: true, isAside: true, needsNode: true, canceled: ctx.Done(), cmds: []redis.Cmder{cmd}})
 }
 
 // clusterWitnesses asks a node when it last heard from the other primaries.
@@ -172,8 +146,7 @@ func (w *clusterWitnesses) judge(ctx context.Context) replicas.Judge {
 		if nodes.Err() == nil && clock.Err() == nil {
 			w.nodes = replicas.ParseNodes(nodes.Val(), now, clock.Val())
 		}
-		isNoCluster := hasReplyPrefix(nodes.Err(), "ERR This instance has cluster support disabled") // its slot map comes from sentinels
-		w.isRefused = isNoCluster || Unsupported(nodes.Err(), "cluster") || Unsupported(clock.Err(), "time")
+		w.isRefused = isNoCluster(nodes.Err()) || Unsupported(nodes.Err(), "cluster") || Unsupported(clock.Err(), "time")
 		w.askAt = time.Now().Add(askInterval(w.began) + time.Duration(w.nodes.Size)*timePerNode)
 	}
 	if w.isRefused {

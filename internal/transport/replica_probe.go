@@ -3,8 +3,6 @@ package transport
 import (
 	"context"
 	_ "embed"
-	"net"
-	"slices"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -34,7 +32,7 @@ func (t *Transport) probeFirst(ctx context.Context, s *server, key string) error
 func (t *Transport) probe(ctx context.Context, s *server, key string, probe *replicas.Probe) error {
 	got := t.sendRuleProbe(ctx, s, key, probe.Need)
 	if got.Outcome == replicas.ProbeRefused {
-		got.Shown = t.shownReplicas(t.cfg.Tasks.Context(), s)
+		got.Shown = t.shownReplicas(t.cfg.Tasks.Context(), s, key)
 	}
 	probe.End(got)
 	if got.Outcome == replicas.ProbeFailed {
@@ -90,30 +88,4 @@ func (t *Transport) TimeReplicas(ctx context.Context, key string, need int) (tim
 	count, _ := replicas.ParseCount(r.countAfter.Val()) // without it, no replica is named
 	_, timing.Behind = count.Split(timing.Acks)
 	return timing, err
-}
-
-// shownReplicas returns how many replicas of s the sentinels or the slot map show, or 0 if they can't be asked.
-func (t *Transport) shownReplicas(ctx context.Context, s *server) (shown int) {
-	if t.cfg.Sentinels != nil {
-		view, _ := t.cfg.Sentinels.askAny(ctx) // a view without an answer shows none
-		return view.Replicas
-	}
-	if t.cluster == nil {
-		return 0
-	}
-	ctx, cancel := t.sendContext(ctx)
-	defer cancel()
-	load := t.cluster.Options().ClusterSlots
-	if load == nil {
-		load = func(ctx context.Context) ([]redis.ClusterSlot, error) { return s.node.ClusterSlots(ctx).Result() }
-	}
-	slots, _ := load(ctx) // likewise
-	_, port, _ := net.SplitHostPort(s.nodeAddr)
-	isOwn := func(slot redis.ClusterSlot) bool {
-		return len(slot.Nodes) > 0 && slices.Contains([]string{s.nodeAddr, ":" + port}, slot.Nodes[0].Addr)
-	}
-	if i := slices.IndexFunc(slots, isOwn); i >= 0 {
-		return len(slots[i].Nodes) - 1
-	}
-	return 0
 }

@@ -177,10 +177,10 @@ func (t *Transport) informRule(s *server, b *batch) {
 	if probe := next.Probe; probe != nil {
 		t.cfg.Tasks.Go(func() { _ = t.probe(context.Background(), s, key, probe) }) // the rule has the outcome, and asks again
 	}
-	if inquiry := next.Inquiry; inquiry != nil {
-		t.cfg.Tasks.Go(func() { t.inquire(t.cfg.Tasks.Context(), s, key, inquiry) })
+	t.startInquiry(s, key, next.Inquiry)
+	if survey := next.Survey; survey != nil {
+		t.cfg.Tasks.Go(func() { t.survey(t.cfg.Tasks.Context(), s, survey) })
 	}
-	t.discoverSentinels(s)
 }
 
 // lacksWait reports whether err says that the server or proxy has no WAIT, whoever the user is.

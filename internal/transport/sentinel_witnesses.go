@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"slices"
@@ -25,10 +26,8 @@ type Sentinels struct {
 
 	primary atomic.Pointer[string] // the address of the latest connection, as a sentinel has named it
 
-	mu         sync.Mutex
-	peers      []string  // that the latest answers have listed
-	discoverAt time.Time // see discoverSentinels
-	knownNeed  int       // likewise
+	mu    sync.Mutex
+	peers []string // that the latest answers have listed
 }
 
 type addrKey struct{}
@@ -119,6 +118,50 @@ func (s *Sentinels) connect(ctx context.Context, addr string) (sentinel *redis.S
 	}
 }
 
+// liveReplicas returns the census of the first sentinel that answers, or 0 if that refuses. It asks all at once, as go-redis does, so
+// one that hangs delays nothing.
+func (s *Sentinels) liveReplicas(ctx context.Context) (int, error) {
+	type answer struct {
+		live int
+		err  error
+	}
+	addrs := s.known()
+	answers := make(chan answer, len(addrs))
+	var askers sync.WaitGroup
+	defer askers.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	for _, addr := range addrs {
+		askers.Go(func() {
+			sentinel, disconnect := s.connect(ctx, addr)
+			defer disconnect()
+			live, err := s.AskForReplicas(ctx, sentinel)
+			answers <- answer{live, err}
+		})
+	}
+	var failure error
+	for range addrs {
+		a := <-answers
+		if a.err == nil || IsNoWitness(a.err) {
+			return a.live, nil
+		}
+		failure = cmp.Or(failure, a.err)
+	}
+	return 0, failure
+}
+
+// AskForReplicas returns how many replicas one sentinel takes to be live.
+func (s *Sentinels) AskForReplicas(ctx context.Context, sentinel *redis.SentinelClient) (int, error) {
+	ctx = WithStepTimeout(ctx, timeouts.Connect)
+	peers, err := sentinel.Sentinels(ctx, s.Master).Result()
+	if err != nil {
+		return 0, err
+	}
+	s.remember(replicas.ParseView(time.Time{}, nil, peers).Peers)
+	known, err := sentinel.Replicas(ctx, s.Master).Result()
+	return replicas.LiveReplicas(known, peers), err
+}
+
 // askAny returns the view of the first sentinel that answers. One that refuses has answered too.
 func (s *Sentinels) askAny(ctx context.Context) (view replicas.View, err error) {
 	for _, addr := range s.known() {
@@ -130,33 +173,6 @@ func (s *Sentinels) askAny(ctx context.Context) (view replicas.View, err error) 
 		}
 	}
 	return view, err
-}
-
-// rediscoverInterval is how often a client in use looks for other sentinels. A failed attempt is repeated after followInterval.
-const rediscoverInterval = 5 * time.Minute
-
-// discoverSentinels learns the other sentinels in the background, because those of the URL may stop together with a replica. It
-// does so again when the need rises, since a replica that has restarted often comes with a new sentinel.
-func (t *Transport) discoverSentinels(server *server) {
-	s, need, now := t.cfg.Sentinels, server.Need(), time.Now()
-	if s == nil {
-		return
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	hasRisen := need > s.knownNeed
-	s.knownNeed = need
-	if need == 0 || !hasRisen && now.Before(s.discoverAt) {
-		return
-	}
-	s.discoverAt = now.Add(rediscoverInterval)
-	t.cfg.Tasks.Go(func() {
-		if _, err := s.askAny(t.cfg.Tasks.Context()); err != nil && !IsReply(err) {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			s.discoverAt = time.Now().Add(followInterval)
-		}
-	})
 }
 
 // sentinelPoll asks each sentinel on a goroutine of its own, so one that hangs delays no other.

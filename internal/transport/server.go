@@ -68,7 +68,7 @@ func (t *Transport) newServer(node, client redis.UniversalClient) *server {
 		s.gates = append(s.gates, throttle.New(gate))
 	}
 	if cfg.Replicas.Mode == KnownReplicas {
-		s.replicas = replicas.New(time.Now(), gate.Log)
+		s.replicas = replicas.New(time.Now(), gate.Log, cfg.Sentinels != nil || t.cluster != nil)
 	}
 	s.restarts = restarts.New(gate.Log, &t.lineage)
 	s.stop = context.AfterFunc(cfg.Tasks.Context(), s.onTimer) // all batches of a closed client leave

@@ -1,0 +1,47 @@
+package replicas
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// A primary that has been replaced or cut off no longer lists its replicas, so a new client would wait for none. The census
+// compares its count with the live replicas of a sentinel or the slot map, before the first grant.
+
+// OnCensus records how many replicas are live, or 0 if that is refused. Those that the primary doesn't list in any state are a
+// shortfall. It returns the inquiry that the caller must then run, or nil.
+func (r *Rule) OnCensus(now time.Time, live int) *Inquiry {
+	r.mu.Lock()
+	defer r.unlock()
+	c := &r.count
+	if missing := live - c.Listed; r.awaitsCensus && missing > 0 && c.IsPrimary && r.state != Off {
+		r.need = max(r.need, len(c.Online)+missing)
+		r.onShortfallLocked(shortfall{acks: c.within(hungLag - 1), began: c.AskedAt, ended: c.RepliedAt})
+	}
+	r.awaitsCensus = false
+	return r.startInquiryLocked(now)
+}
+
+// recentlyHeard is for how long a sentinel without a majority vouches for a replica that it can't reach. Sentinels remember old
+// pods for ever, so counting all would stop every new client.
+const recentlyHeard = time.Minute
+
+// LiveReplicas returns that number from the replies to SENTINEL REPLICAS and SENTINEL SENTINELS. The flag "disconnected" says
+// nothing, because a sentinel reconnects to every server in a failover.
+func LiveReplicas(replicas, peers []map[string]string) (live int) {
+	isDown := func(fields map[string]string) bool {
+		return slices.Contains(strings.Split(fields["flags"], ","), "s_down")
+	}
+	others := ParseView(time.Time{}, nil, peers).Peers
+	reached := len(slices.DeleteFunc(slices.Clone(others), func(peer Instance) bool { return peer.IsDown }))
+	hasMajority := 2*(1+reached) > 1+len(others)
+	for _, replica := range replicas {
+		ago, err := strconv.ParseInt(replica["last-ok-ping-reply"], 10, 64)
+		if !isDown(replica) || !hasMajority && err == nil && ago < recentlyHeard.Milliseconds() {
+			live++
+		}
+	}
+	return live
+}
