@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs integration/replicas: failovers, partitions and failing replicas, with the default options. Linux only.
+# Runs integration/replicas: restarts, failovers, partitions and failing replicas, with the default options. Linux only.
 #
 #   scripts/replicas.sh [flags]   flags of go test, such as -run TestPartition/cluster
 #
@@ -8,4 +8,5 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 source scripts/namespaces.sh
+scripts/programs.sh others >/dev/null # HAProxy
 go test "${flags[@]}" -parallel 10 ./integration/replicas "$@" # the cases mostly wait

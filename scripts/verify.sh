@@ -134,7 +134,7 @@ long_outages() { GOFLAGS="$GOFLAGS -race=false" OUTAGES=${OUTAGES:-200} part_out
 part_replicas() {
   step "set-up" scripts/programs.sh servers
   step "replicas on Redis 8" env HOLDFAST_REDIS_SERVER="$redis8" scripts/replicas.sh
-  step "failovers on Valkey 9" env HOLDFAST_REDIS_SERVER="$valkey9" scripts/replicas.sh -run 'Primary|Failover|Takeover|Partition|Rolling'
+  step "failovers on Valkey 9" env HOLDFAST_REDIS_SERVER="$valkey9" scripts/replicas.sh -run 'Primary|Failover|Takeover|Partition|Restart'
 }
 
 part_incidents() {

@@ -14,7 +14,7 @@ import (
 var dataFaults = []kind{
 	{
 		name: "lose-server", does: "kill -9 of the server, which comes back empty",
-		lane: servers, on: []topology.Kind{topology.Single}, least: 0, most: time.Second, loses: true,
+		lane: servers, on: []topology.Kind{topology.Single}, least: 0, most: time.Second, loses: true, restarts: true,
 		new: func(event) fault { return emptied{} },
 	},
 	{

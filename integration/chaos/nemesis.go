@@ -36,6 +36,7 @@ type kind struct {
 	least, most time.Duration // how long it lasts
 	after       time.Duration // extra delay before the next fault in its lane
 	loses       bool          // acknowledged writes may be lost
+	restarts    bool          // see history.Event
 	changes     bool          // may change which servers are masters
 
 	new func(e event) fault
@@ -145,11 +146,11 @@ func (w *world) inject(ctx context.Context, k kind, e event, began time.Time) {
 	f := k.new(e)
 	bounded, cancel := context.WithTimeout(ctx, e.For+faultTimeout)
 	defer cancel()
-	note := history.Event{What: e.Kind, Loses: k.loses}
+	note := history.Event{What: e.Kind, Loses: k.loses, Restarts: k.restarts}
 	if a, ok := f.(targeted); ok {
 		// Queries of the topology may time out.
 		if err := retry(bounded, func() error {
-			note = history.Event{What: e.Kind, Loses: k.loses}
+			note = history.Event{What: e.Kind, Loses: k.loses, Restarts: k.restarts}
 			return a.Aim(bounded, w, &note)
 		}); err != nil {
 			if ctx.Err() == nil {

@@ -126,9 +126,9 @@ var (
 				c.link.Cut(false)
 			}
 		})
-		w.during(min(f.lasts, 10*time.Second), history.Event{What: "the server restarts empty", Loses: true}, func() {
+		w.during(min(f.lasts, 10*time.Second), history.Event{What: "the server restarts empty", Loses: true, Restarts: true}, func() {
 			w.server.Run([]string{"FLUSHALL"})
-			w.server.Run([]string{"SCRIPT", "FLUSH"})
+			w.server.Restart()
 			for _, c := range w.clients {
 				c.link.Refuse(false)
 			}

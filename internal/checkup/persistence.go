@@ -9,17 +9,27 @@ import (
 )
 
 const (
-	atRisk      = "held locks and permit counts"
-	orWaitItOut = ", or keep a restarted server offline for one lease"
+	atRisk = "held locks and permit counts"
 )
 
 // checkPersistence reports what a server loses when it restarts or its machine crashes.
 func (c checkup) checkPersistence(ctx context.Context, node redis.UniversalClient, srv server) Check {
+	if transport.LacksPermission(srv.infoErr, "info") {
+		return advised(Persistence, "INFO is denied, so the client can't notice a restart, which can give a lock two holders", "grant +info")
+	}
+	check := c.checkAppendOnlyFile(ctx, node, srv)
+	if srv.infoErr == nil && srv.info["run_id"] == "" {
+		check.addNote("INFO has no run_id, so the client can't notice a restart", "keep a server that has lost data offline for one lease")
+	}
+	return check
+}
+
+func (c checkup) checkAppendOnlyFile(ctx context.Context, node redis.UniversalClient, srv server) Check {
 	switch srv.info["aof_enabled"] {
 	case "":
 		return srv.unknown(Persistence, "CONFIG GET appendonly")
 	case "0":
-		return advised(Persistence, "the append-only file is off, so a restart can lose "+atRisk, "set appendonly yes"+orWaitItOut)
+		return advised(Persistence, "the append-only file is off, so a restart can lose "+atRisk, "set appendonly yes")
 	}
 	// INFO doesn't report these settings. If CONFIG is refused, as is common, the result says that they are unknown.
 	config, err := query(ctx, c, func(ctx context.Context) (map[string]string, error) {
@@ -37,10 +47,10 @@ func judgeFsync(policy string, offDuringRewrite bool) Check {
 	const unflushed = ", so a crash of the machine can lose the " + atRisk + " that the kernel hasn't flushed: about 30 s on Linux"
 	switch {
 	case policy == "no":
-		return advised(Persistence, "appendfsync is no"+unflushed, "set appendfsync always"+orWaitItOut)
+		return advised(Persistence, "appendfsync is no"+unflushed, "set appendfsync always")
 	case offDuringRewrite:
 		return advised(Persistence, "no-appendfsync-on-rewrite suspends fsync while the server saves"+unflushed,
-			"set no-appendfsync-on-rewrite no"+orWaitItOut)
+			"set no-appendfsync-on-rewrite no")
 	case policy == "always":
 		return passed(Persistence, "the append-only file is on, and every write is flushed before its reply")
 	case policy == "everysec":

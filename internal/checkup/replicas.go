@@ -102,10 +102,35 @@ func (c checkup) checkReplicaRule(ctx context.Context, node redis.UniversalClien
 		if _, err := c.ask(ctx, node, "cluster", "nodes"); transport.LacksPermission(err, "cluster") {
 			check.addWarning(advised(Replicas, "CLUSTER NODES is denied"+withoutProof, "grant +cluster|nodes"))
 		}
-	} else if c.sentinels == nil { // no warning, because a managed server has no sentinels to ask
-		check.addNote("the client can't ask sentinels"+withoutProof, "if the server has sentinels, pass a redis+sentinel:// URL to Open")
+	} else if c.sentinels == nil {
+		c.checkHellos(ctx, node, &check)
 	}
 	return check.withUncheckedReplicas()
+}
+
+// checkHellos adds to check whether a client that can't ask the sentinels can hear them. It warns only if there seem to be any,
+// because a managed server has none.
+func (c checkup) checkHellos(ctx context.Context, node redis.UniversalClient, check *Check) {
+	const grant = "grant +pubsub|numsub +psubscribe &" + replicas.HelloChannel
+	subscribers, err := query(ctx, c, func(ctx context.Context) (map[string]int64, error) {
+		return transport.Send(ctx, node, func(to redis.Cmdable) *redis.MapStringIntCmd { return to.PubSubNumSub(ctx, replicas.HelloChannel) }).Result()
+	})
+	if transport.LacksPermission(err, "pubsub") {
+		check.addNote("PUBSUB NUMSUB is denied, so the client hears no sentinels"+withoutProof, "if the server has sentinels, "+grant)
+		return
+	}
+	if subscribers[replicas.HelloChannel] == 0 {
+		check.addNote("no sentinel watches the server"+withoutProof, "before you move its address, demote the old primary or cut its connections")
+		return
+	}
+	_, err = query(ctx, c, func(ctx context.Context) (any, error) {
+		return nil, transport.ListenToHellos(ctx, node, func(_ string, now time.Time) time.Time { return now })
+	})
+	if err != nil {
+		check.addWarning(advised(Replicas, "the client can't listen to the sentinels"+withoutProof, grant))
+	} else {
+		check.Detail += "; the client listens to the sentinels"
+	}
 }
 
 // ask sends a command to node.

@@ -32,8 +32,10 @@ type sentinelAnswer struct {
 	refusal error  // of the subscription
 	// isViewDenied means that it denies the commands with which a client finds out whether a replica may be given up.
 	isViewDenied bool
-	isNoWitness  bool     // also if it lacks those commands, or their times
-	downPeers    []string // the addresses of the other sentinels that it can't reach
+	isNoWitness  bool // also if it lacks those commands, or their times
+	// isCensusDenied means that it denies the command with which a new client checks its count of the replicas.
+	isCensusDenied bool
+	downPeers      []string // the addresses of the other sentinels that it can't reach
 }
 
 // checkSentinels returns the failures of the sentinels in the URL. key is one that the other checks have written.
@@ -72,6 +74,8 @@ func (c checkup) askSentinel(ctx context.Context, sentinel *redis.SentinelClient
 	if c.transport.ReplicaMode() == transport.KnownReplicas {
 		view, err := query(ctx, c, func(ctx context.Context) (replicas.View, error) { return c.sentinels.Ask(ctx, sentinel) })
 		answer.isViewDenied, answer.isNoWitness = transport.LacksPermission(err, "sentinel"), transport.IsNoWitness(err)
+		_, err = query(ctx, c, func(ctx context.Context) (int, error) { return c.sentinels.AskForReplicas(ctx, sentinel) })
+		answer.isCensusDenied = transport.LacksPermission(err, "sentinel")
 		for _, peer := range view.Peers {
 			if peer.IsDown {
 				answer.downPeers = append(answer.downPeers, peer.Addr)
@@ -132,7 +136,11 @@ func (c checkup) waitsForReplicas(key string) bool {
 func checkViews(all []sentinelAnswer) []Check {
 	if addrs, first := refusing(all, func(a sentinelAnswer) bool { return a.isViewDenied }); addrs != "" {
 		return []Check{advised(Replicas, "SENTINEL MASTER or SENTINEL SENTINELS is denied at the sentinel "+addrs+withoutProof,
-			first.grantAdvice("+sentinel|master +sentinel|sentinels"))}
+			first.grantAdvice("+sentinel|master +sentinel|sentinels +sentinel|replicas"))}
+	}
+	if addrs, first := refusing(all, func(a sentinelAnswer) bool { return a.isCensusDenied }); addrs != "" {
+		return []Check{advised(Replicas, "SENTINEL REPLICAS is denied at the sentinel "+addrs+", so a client that starts during a failover can become a second holder",
+			first.grantAdvice("+sentinel|replicas"))}
 	}
 	if addrs, _ := refusing(all, func(a sentinelAnswer) bool { return a.isNoWitness }); addrs != "" { // a managed service, which the user can't change
 		return []Check{passed(Replicas, "the sentinel "+addrs+" doesn't say when it last heard from the primary"+withoutProof)}

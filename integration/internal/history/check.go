@@ -136,6 +136,7 @@ func Check(h *History, o Options) Verdict {
 			c.order(v)
 		}
 		c.minHoldTimes(v)
+		c.restartPauses(v)
 		c.hangs(v)
 	}
 	return c.verdict

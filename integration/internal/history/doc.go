@@ -57,6 +57,8 @@
 //   - A hold that is still observed after the window is certain again. Either the current server renewed it, or its
 //     holder should have been notified.
 //
+// A restart has a rule of its own: a process that knew the server before gets no new hold for 3 s.
+//
 // With a lease of 30 s, renewed after each third, a holder is notified within about 10 s, and never later than 30 s
 // after the promotion.
 //

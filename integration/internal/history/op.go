@@ -138,6 +138,8 @@ type Event struct {
 	// serves; deleted keys; and eviction.
 	Loses bool  `json:"loses,omitempty"`
 	Scope Scope `json:"scope,omitzero"`
+	// Restarts reports that the loss is a restart of the only server, which the clients must notice.
+	Restarts bool `json:"restarts,omitempty"`
 
 	// Process is the client process that is paused (from before SIGSTOP until after SIGCONT) or, with Killed, dead
 	// from the event on. It is nil for faults of servers or links.

@@ -17,14 +17,15 @@ type span struct{ from, to int64 }
 // loss is a period in which data may have been lost.
 type loss struct {
 	span
-	scope Scope
+	scope     Scope
+	isRestart bool
 }
 
 // losses returns the events that lose data. An event in progress never ends.
 func (h *History) losses() (all []loss) {
 	for _, e := range h.Events {
 		if e.Loses {
-			all = append(all, loss{e.span(), e.Scope})
+			all = append(all, loss{e.span(), e.Scope, e.Restarts})
 		}
 	}
 	return all
