@@ -1,7 +1,9 @@
-// Package replicas tests the default rule for replicas on real servers, with clients that have no option for it.
+// Package replicas tests the rules for replicas and restarts on real servers, with clients that have no option for them.
 //
 //   - failovers_linux_test.go: no failover or partition gives a lock two holders, or a token that doesn't grow. A control with
 //     WithoutReplicas runs beside each case, and must show two holders.
+//   - addresses_linux_test.go: the same for clients that can't ask the sentinels, and for new clients.
+//   - restarts_linux_test.go: the same for restarts. The control gets no run ID.
 //   - pauses_linux_test.go: a replica that fails loses no hold, and pauses grants for at most 3 s longer than it pauses the
 //     same control.
 //

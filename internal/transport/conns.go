@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -38,10 +39,12 @@ type conns struct {
 	arriving [poolCount]int
 	gets     [poolCount]uint32 // poolState.gets when arriving was last updated
 
-	opening    [classCount]int // by the class of the batch for which each is opened
-	openedAt   time.Time       // when the latest of those began
-	growAt     time.Time       // none is opened in the background before then
-	handshakes handshakes
+	opening  [classCount]int // by the class of the batch for which each is opened
+	openedAt time.Time       // when the latest of those began
+	// opensBegun and opensEnded count them, for cover.poolsAfter. They need no mutex, and wrap around.
+	opensBegun, opensEnded atomic.Uint32
+	growAt                 time.Time // none is opened in the background before then
+	handshakes             handshakes
 	// fallbackUntil is how long the pipeline pool is assumed to get no new connection. go-redis then uses the main pool.
 	fallbackUntil time.Time
 	// sentinelCheckAt is the earliest time of the next checkSentinelLocked.
@@ -132,6 +135,7 @@ func (s *server) openInBackgroundLocked(now time.Time, b *batch) {
 	if s.cfg.Tasks.Go(func() { s.open(b.class, b.timeout) }) {
 		b.mayOpen = false
 		c.opening[b.class]++
+		c.opensBegun.Add(1)
 		c.openedAt = now
 	}
 }
@@ -200,6 +204,7 @@ func (s *server) open(forClass class, timeout time.Duration) {
 // opened records the end of an attempt to connect.
 func (c *conns) opened(forClass class, began, now time.Time, err error) {
 	c.opening[forClass]--
+	c.opensEnded.Add(1)
 	if c.hasTLS {
 		c.handshakes.ended(now, now.Sub(began), err != nil && !mayConcernCommand(err))
 	}
@@ -209,6 +214,7 @@ func (c *conns) opened(forClass class, began, now time.Time, err error) {
 func (c *conns) take(b *batch) {
 	if b.route.opens {
 		c.opening[b.class]++
+		c.opensBegun.Add(1)
 		c.openedAt = b.sentAt
 	} else {
 		c.using[b.route.pool]++

@@ -22,20 +22,36 @@ const maxFollowUps = 3
 
 // cover is the part of a batch of grants that concerns restarts.
 type cover struct {
-	question restarts.Question
-	newHolds restarts.Admission
-	pools    restarts.Pools
-	answer   *redis.StringCmd
+	question   restarts.Question
+	newHolds   restarts.Admission
+	pools      restarts.Pools
+	opensEnded uint32 // see conns
+	answer     *redis.StringCmd
 }
 
 // plan decides whether the batch has a question.
 func (c *cover) plan(s *server, opens bool) {
+	c.opensEnded = s.conns.opensEnded.Load()
 	c.pools = s.poolCounts()
 	expected := c.pools
 	if opens {
 		expected = withNewConn(expected)
 	}
 	c.question = s.restarts.Plan(time.Now(), expected)
+}
+
+// poolsAfter returns restarts.Batch.Pools for a batch that has ended. An answer also covers the connection that its batch has
+// opened. And a batch without a question hasn't used the connections that this client has opened for others meanwhile.
+func (c *cover) poolsAfter(s *server, opens bool) restarts.Pools {
+	after := s.poolCounts()
+	openedForOthers := s.conns.opensBegun.Load() - c.opensEnded
+	switch {
+	case c.answer != nil && opens && after == withNewConn(c.pools):
+		return after
+	case c.answer != nil, after.Closed == c.pools.Closed && after.Misses-c.pools.Misses <= openedForOthers:
+		return c.pools
+	}
+	return after
 }
 
 func withNewConn(p restarts.Pools) restarts.Pools {
@@ -64,16 +80,13 @@ func questionCommand(ctx context.Context) *redis.StringCmd {
 // The batch is still in flight, so the question can use its connection.
 func (t *Transport) coverGrants(ctx context.Context, s *server, b *batch) {
 	c := &b.cover
-	seen := restarts.Batch{SentAt: b.sentAt, Question: c.question, Pools: c.pools, Service: restarts.Unserved}
+	seen := restarts.Batch{SentAt: b.sentAt, Question: c.question, Pools: c.poolsAfter(s, b.route.opens), Service: restarts.Unserved}
 	if b.hasRun() {
 		seen.Service = restarts.Served
 	}
 	var count *replicas.Count
 	if b.replication != nil {
 		count = b.replication.seen.Count
-	}
-	if after := s.poolCounts(); c.answer == nil || b.route.opens && after == withNewConn(c.pools) {
-		seen.Pools = after
 	}
 	if c.answer != nil {
 		seen.Response, seen.Answer = responseOf(c.answer.Val(), c.answer.Err(), seen.Service)

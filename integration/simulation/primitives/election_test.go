@@ -182,7 +182,7 @@ func TestShutdownLeavesASlowLeaderToItsLease(t *testing.T) {
 		require.ErrorIs(s, c.Election(watchedName).Run(s.Ctx, func(context.Context, relection.Term) error {
 			start := time.Now()
 			require.ErrorIs(s, c.Shutdown(s.Ctx), holdfast.ErrUncertain)
-			s.RequireElapsed(start, commandTimeout, 2, "Shutdown returned")
+			s.RequireElapsed(start, commandTimeout, 3, "Shutdown returned") // one is the question about a restart
 			_, err := s.Connect().FencedLock(watchedName).TryLock(s.Ctx)
 			require.ErrorIs(s, err, holdfast.ErrNotAcquired)
 			return nil
