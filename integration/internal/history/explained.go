@@ -70,6 +70,9 @@ func (c *check) explained(process int, began map[int]int64, from, to int64) bool
 	from = After(from, -aftermath)
 	return from < began[process] || slices.ContainsFunc(c.history.Events, func(e Event) bool {
 		s := e.span()
+		if e.Restarts && e.End != 0 {
+			s.to = After(s.to, restartFoundWithin+restartPause)
+		}
 		return !e.Killed && (!e.Harmless || e.What == Stall) && (e.Process == nil || *e.Process == process) && s.from <= to && s.to >= from
 	})
 }

@@ -5,8 +5,12 @@ import (
 	"time"
 )
 
-// restartPause is for how long a client grants nothing after it has found a restart.
-const restartPause = 3 * time.Second
+const (
+	// restartPause is for how long a client grants nothing after it has found a restart.
+	restartPause = 3 * time.Second
+	// restartFoundWithin is how late an idle client may find it.
+	restartFoundWithin = 30 * time.Second
+)
 
 // restartPauses finds a process that knew the server before a restart, and got a new hold in the pause after it. The server has
 // restarted during the event, so the pause lasts from the event's end until at least restartPause after its start.
