@@ -283,3 +283,30 @@ func TestFirstGrantOfANewClient(t *testing.T) {
 		})
 	}
 }
+
+func TestStandbyThatWasOnlyRefusedDoesNotLeadInAPartition(t *testing.T) {
+	t.Parallel()
+	d := deployUnhurried(t, topology.Sentinel, downAfter, "server-1")
+	connect := d.opens("redis://" + d.primary.Addr())
+	_, err := connect().Lock("leader").Lock(d.ctx, holdfast.Lease(2*surveyTime))
+	d.must(err)
+	time.AfterFunc(surveyTime, d.split)
+	_, err = connect().Lock("leader").Lock(d.ctx, holdfast.Wait(5*surveyTime))
+	require.ErrorIs(t, err, holdfast.ErrUnavailable)
+}
+
+func TestAddressThatMovesToAServerWithoutSentinels(t *testing.T) {
+	t.Parallel()
+	d := deployUnhurried(t, topology.Sentinel, never)
+	url, move := d.behindService()
+	c := d.opens(url)()
+	d.must(c.Lock("n").Do(d.ctx, nothing))
+	pause(surveyTime)
+	for _, s := range d.Sentinels() {
+		s.Kill()
+	}
+	d.must(d.replicas[0].Admin().Do(d.ctx, "replicaof", "no", "one").Err())
+	move(d.replicas[0])
+	d.primary.Kill()
+	d.must(c.Lock("n").Do(d.ctx, nothing, holdfast.Wait(10*time.Second)))
+}

@@ -97,7 +97,12 @@ func (s *Services) Recheck(server script.Server) {
 	ctx, cancel := context.WithCancel(s.Tasks.Context())
 	w.rechecks[server] = cancel
 	s.Tasks.Go(func() {
-		s.recheckAll(ctx, server)
+		// A slot map that is outdated, or a grant that is on its way to its caller, can hide a hold from the first pass.
+		seen := make(map[[2]string]bool)
+		s.recheckAll(ctx, server, seen)
+		if task.Sleep(restarts.AskInterval, ctx.Done()) {
+			s.recheckAll(ctx, server, seen)
+		}
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if ctx.Err() == nil {
@@ -117,12 +122,16 @@ const (
 	recheckTime = time.Minute
 )
 
-// recheckAll blocks until each hold of a server has been found, is lost, or has ended.
-func (s *Services) recheckAll(ctx context.Context, server script.Server) {
+// recheckAll blocks until each hold of a server has been found, is lost, or has ended. It skips the keys and fields in seen,
+// and adds the others.
+func (s *Services) recheckAll(ctx context.Context, server script.Server, seen map[[2]string]bool) {
 	byRenewal := make(map[any][]Held)
 	for _, registry := range s.registries.Range {
 		for _, h := range registry.(Registry).Held(func(key string) bool { return s.Runner.Server(key) == server }) {
-			byRenewal[h.Lease.Renew] = append(byRenewal[h.Lease.Renew], h)
+			if id := [2]string{h.Lease.Key, h.Lease.Field}; !seen[id] {
+				seen[id] = true
+				byRenewal[h.Lease.Renew] = append(byRenewal[h.Lease.Renew], h)
+			}
 		}
 	}
 	var batches [][]Held

@@ -47,12 +47,10 @@ func (r *Rule) Observe(b Batch) Next {
 	case b.HidesCount:
 		r.onHiddenLocked(b.RepliedAt)
 	}
-	var survey *Survey
 	if b.HasGrant && b.Need > 0 {
 		r.onAcknowledgedLocked(b.Acks, b.SentAt)
-		survey = r.startSurveyLocked(b.RepliedAt)
 	}
-	return Next{Probe: r.startProbeLocked(b.RepliedAt), Inquiry: r.startInquiryLocked(b.RepliedAt), Survey: survey}
+	return Next{Probe: r.startProbeLocked(b.RepliedAt), Inquiry: r.startInquiryLocked(b.RepliedAt), Survey: r.startSurveyLocked(b.RepliedAt)}
 }
 
 // An Admission says whether a grant counts.

@@ -86,13 +86,18 @@ func TestSurveyDuringAFailoverDoesNotNoteTheSuccessor(t *testing.T) {
 	require.Equal(t, Replaced, b.hears(successor...)(time.Time{}))
 }
 
-func TestNewPrimaryIsJudgedWithoutWhatWasNotedForTheOld(t *testing.T) {
+func TestNewPrimaryMayHaveNoSentinels(t *testing.T) {
 	b := newBench(t, 0)
 	b.surveyed(threeSentinels, 0)
 	b.history = "second"
 	b.counts()
 	b.pass(time.Second)
-	require.Equal(t, Overheard, b.hears(hello("a", "replica0", 2), hello("b", "replica0", 2))(time.Time{}))
+	require.Nil(t, b.hears())
+}
+
+func TestClientWithoutAGrantSurveysToo(t *testing.T) {
+	require.NotNil(t, newBench(t, 0).survey)
+	require.Nil(t, newBench(t).survey, "it waits for no replica")
 }
 
 func TestRetiredPrimaryGrantsNothingForThirtySeconds(t *testing.T) {

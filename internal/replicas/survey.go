@@ -22,15 +22,16 @@ type surveys struct {
 	at        time.Time // none starts before then
 	backoff   time.Duration
 
+	// The rest is about the primary of the latest count.
+
 	// sentinels is the most that either of the last two has heard, because a partition may begin during one.
 	sentinels, lastHeard int
-
-	// These are about the primary of the latest count.
-	named    Hello    // the newest hello while its replicas were all there, or zero
-	replicas []string // the addresses that it has listed
+	named                Hello    // the newest hello while its replicas were all there, or zero
+	replicas             []string // the addresses that it has listed
 }
 
-func (s *surveys) onNewPrimary() { s.named, s.replicas, s.at, s.backoff = Hello{}, nil, time.Time{}, 0 }
+// onNewPrimary forgets the sentinels, because the address may have moved to a server that has none.
+func (s *surveys) onNewPrimary() { *s = surveys{isRunning: s.isRunning} }
 
 func (s *surveys) noteReplicas(c *Count) {
 	for _, r := range c.Online {
@@ -47,10 +48,10 @@ type Survey struct {
 	heard   Hellos
 }
 
-// startSurveyLocked returns the survey that is due after an acknowledged grant, or nil.
+// startSurveyLocked returns the survey that is due, or nil. A standby that is always refused needs one too.
 func (r *Rule) startSurveyLocked(now time.Time) *Survey {
 	s := &r.surveys
-	if s.isRunning || now.Before(s.at) || r.state != Steady {
+	if s.isRunning || now.Before(s.at) || r.state != Steady || r.need == 0 {
 		return nil
 	}
 	s.isRunning, s.at = true, now.Add(surveyInterval)
@@ -63,7 +64,9 @@ func (s *Survey) Hear(message string, now time.Time) {
 	r := s.rule
 	r.mu.Lock()
 	defer r.unlock()
-	r.surveys.sentinels = max(r.surveys.sentinels, len(s.heard))
+	if r.count.History == s.history {
+		r.surveys.sentinels = max(r.surveys.sentinels, len(s.heard))
+	}
 }
 
 // End ends a survey that needn't be repeated soon, without hellos: the client asks its sentinels, or may not listen.
@@ -75,7 +78,10 @@ func (s *Survey) End() {
 
 func (s *Survey) endLocked() {
 	all := &s.rule.surveys
-	all.isRunning, all.sentinels, all.lastHeard = false, max(all.lastHeard, len(s.heard)), len(s.heard)
+	all.isRunning = false
+	if s.rule.count.History == s.history {
+		all.sentinels, all.lastHeard = max(all.lastHeard, len(s.heard)), len(s.heard)
+	}
 }
 
 // EndWith ends a survey that has listened for HelloTime, or has found no subscriber. count has followed the hellos, and may be nil.

@@ -1,6 +1,7 @@
 package restarts
 
 import (
+	"cmp"
 	"log/slog"
 	"slices"
 	"sync"
@@ -59,9 +60,10 @@ type Rule struct {
 	candidate  string
 	changes    int // new run IDs in a row
 
-	hangUps int
-	backoff time.Duration
-	askAt   time.Time // while the state is hidden
+	hangUps         int
+	backoff         time.Duration
+	askAt, hiddenAt time.Time // while the state is hidden
+	lastService     Service
 
 	pause pause
 }
@@ -90,11 +92,11 @@ func (p *pause) advance(b *Batch) {
 // New returns the rule for a server that has yet to be asked.
 func New(log *slog.Logger, lineage *Lineage) *Rule { return &Rule{log: log, lineage: lineage} }
 
-// IsPaused reports whether a restart keeps new holds from counting.
+// IsPaused reports whether the pause after a restart has begun, and not ended.
 func (r *Rule) IsPaused(now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.pause.isOn(now)
+	return now.Before(r.pause.endsAt)
 }
 
 // Plan returns the question of a batch of grants that is sent now.
@@ -137,13 +139,18 @@ func (r *Rule) Observe(b *Batch) (next Next) {
 	case Answered:
 		isProven, next.ChecksHolds = r.onAnswerLocked(b)
 	case Refused:
+		r.hangUps = 0
 		r.hideLocked(b.RepliedAt, refusalInterval)
 	case HungUp:
-		if r.hangUps++; len(r.runIDs) == 0 && r.hangUps >= maxHangUps {
+		if r.hangUps++; len(r.runIDs) == 0 && r.hangUps >= maxHangUps && !b.SentAt.Before(r.hiddenAt) {
 			r.hideLocked(b.RepliedAt, hangUpBackoff.After(r.backoff))
 		}
 	case NoResponse:
 	}
+	if b.Service == Served && r.lastService == Unserved && r.hangUps > 0 { // those may have been an outage, which has ended
+		r.askAt = b.RepliedAt
+	}
+	r.lastService = cmp.Or(b.Service, r.lastService)
 	if isProven && (b.History != "" || b.Response == Answered) {
 		if b.History != "" {
 			r.history = b.History
@@ -166,7 +173,8 @@ func (r *Rule) Observe(b *Batch) (next Next) {
 }
 
 func (r *Rule) hideLocked(now time.Time, backoff time.Duration) {
-	r.state, r.backoff, r.askAt = hidden, backoff, now.Add(backoff)
+	r.state, r.hiddenAt = hidden, now
+	r.backoff, r.askAt = backoff, now.Add(backoff)
 }
 
 // onAnswerLocked reports whether the answer of b proves its server to be a known one, and whether it has only now become so in

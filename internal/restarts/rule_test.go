@@ -221,6 +221,15 @@ func TestOnlyAServerThatHasNeverAnsweredMayHangUpAtTheQuestion(t *testing.T) {
 	}
 }
 
+func TestOutageAtTheStartDelaysNoQuestion(t *testing.T) {
+	b := newUnasked(new(Lineage))
+	for range 100 {
+		b.pass(time.Second)
+		b.Observe(&Batch{SentAt: b.now, RepliedAt: b.now, Question: ShortQuestion, Response: HungUp, Service: Unserved})
+	}
+	require.True(t, b.grants().AsksAlone)
+}
+
 func TestParseAnswer(t *testing.T) {
 	a, ok := ParseAnswer("# Server\r\nrun_id:abc\r\nuptime_in_seconds:7\r\nio_threads_active:1\r\n")
 	require.True(t, ok)
