@@ -164,7 +164,7 @@ func (p promotion) run(tb testing.TB) (r promoted) {
 			continue // the replica knows of the hold
 		}
 		require.NoError(tb, err)
-		if h.Context().Err() != nil {
+		if h.Context().Err() != nil && !p.certain { // a test counts it, because the holder learns of the new server by chance
 			continue // told
 		}
 		r.doubled++
