@@ -50,7 +50,11 @@ func (r *Rule) Observe(b Batch) Next {
 	if b.HasGrant && b.Need > 0 {
 		r.onAcknowledgedLocked(b.Acks, b.SentAt)
 	}
-	return Next{Probe: r.startProbeLocked(b.RepliedAt), Inquiry: r.startInquiryLocked(b.RepliedAt), Survey: r.startSurveyLocked(b.RepliedAt)}
+	next := Next{Probe: r.startProbeLocked(b.RepliedAt), Inquiry: r.startInquiryLocked(b.RepliedAt)}
+	if b.Need > 0 { // beside a client's first WAIT, the survey would open a connection
+		next.Survey = r.startSurveyLocked(b.RepliedAt)
+	}
+	return next
 }
 
 // An Admission says whether a grant counts.

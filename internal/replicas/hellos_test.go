@@ -96,8 +96,10 @@ func TestNewPrimaryMayHaveNoSentinels(t *testing.T) {
 }
 
 func TestClientWithoutAGrantSurveysToo(t *testing.T) {
-	require.NotNil(t, newBench(t, 0).survey)
-	require.Nil(t, newBench(t).survey, "it waits for no replica")
+	b := newBench(t, 0)
+	require.Nil(t, b.survey, "not beside the first WAIT")
+	b.observe(Batch{SentAt: b.now, RepliedAt: b.now, Need: 1, Acks: 1})
+	require.NotNil(t, b.survey)
 }
 
 func TestRetiredPrimaryGrantsNothingForThirtySeconds(t *testing.T) {

@@ -51,7 +51,7 @@ type Survey struct {
 // startSurveyLocked returns the survey that is due, or nil. A standby that is always refused needs one too.
 func (r *Rule) startSurveyLocked(now time.Time) *Survey {
 	s := &r.surveys
-	if s.isRunning || now.Before(s.at) || r.state != Steady || r.need == 0 {
+	if s.isRunning || now.Before(s.at) || r.state != Steady {
 		return nil
 	}
 	s.isRunning, s.at = true, now.Add(surveyInterval)

@@ -29,7 +29,7 @@ func TestHowLongAConnectionAwaitsAReply(t *testing.T) {
 		client                       clientMaker
 		call, query, renewal, extend float64 // seconds
 	}
-	rows := map[string]row{
+	rows := map[string]row{ // a limited pool has room for all first commands: waiting would use a timer that bubbles share
 		"Open":                                   {opened(plain), 1.5, 1.5, 1.5, 1.5},
 		"Open, read_timeout=500ms":               {opened(plain + "&read_timeout=500ms"), 0.5, 0.5, 0.5, 0.5},
 		"Open, read_timeout=10s":                 {opened(plain + "&read_timeout=10s"), 1.5, 1.5, 9.85, 1.5},
@@ -38,7 +38,7 @@ func TestHowLongAConnectionAwaitsAReply(t *testing.T) {
 		"Open, command timeout 10s":              {opened(plain, command(10*time.Second)), 5, 5, 5, 5},
 		"Open, replicas 1s":                      {opened(plain, replicas(1, time.Second)), 1.5, 1.5, 1.5, 1.5},
 		"Open, replicas 2s":                      {opened(plain, replicas(1, 2*time.Second)), 2.5, 2.5, 2.5, 2.5},
-		"Open, limited pool":                     {opened(plain + "&max_active_conns=2"), 1.5, 1.5, 1.5, 1.5},
+		"Open, limited pool":                     {opened(plain + "&max_active_conns=8"), 1.5, 1.5, 1.5, 1.5},
 		"TLS":                                    {opened(secure), 5, 5, 5, 5},
 		"TLS, lease 6s":                          {opened(secure, leaseOf(short)), 5, 5, 1.97, 5},
 		"TLS, lease 3s":                          {opened(secure, leaseOf(short/2)), 5, 5, 1.5, 5},
@@ -48,8 +48,8 @@ func TestHowLongAConnectionAwaitsAReply(t *testing.T) {
 		"TLS, command timeout 10s":               {opened(secure, command(10*time.Second)), 5, 5, 5, 5},
 		"TLS, replicas 1s":                       {opened(secure, replicas(1, time.Second)), 5, 5, 5, 5},
 		"TLS, replicas 1s, lease 6s":             {opened(secure, replicas(1, time.Second), leaseOf(short)), 5, 5, 2.97, 5},
-		"TLS, limited pool":                      {opened(secure + "&max_active_conns=2"), 5, 5, 5, 5},
-		"TLS, limited pool, lease 29s":           {opened(secure+"&max_active_conns=2", leaseOf(29*time.Second)), 1.5, 1.5, 1.5, 1.5},
+		"TLS, limited pool":                      {opened(secure + "&max_active_conns=8"), 5, 5, 5, 5},
+		"TLS, limited pool, lease 29s":           {opened(secure+"&max_active_conns=8", leaseOf(29*time.Second)), 1.5, 1.5, 1.5, 1.5},
 		"TLS, limited pipeline pool, lease 29s":  {opened(secure+"&pipeline_pool_size=2", leaseOf(29*time.Second)), 1.5, 1.5, 1.5, 1.5},
 		"Dial":                                   {dialed(plain), 1.5, 1.5, 5, 1.5},
 		"Dial, TLS":                              {dialed(secure), 1.5, 1.5, 5, 1.5},
