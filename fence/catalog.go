@@ -34,12 +34,7 @@ func (t *Table) kind(ctx context.Context, db DB) (tableKind, error) {
 		s.text(" FROM pg_catalog.pg_class c WHERE c.oid = ").param(t.table).text("::text::regclass")
 	case MySQL:
 		s.text("SELECT EXISTS (SELECT 1 FROM information_schema.triggers WHERE event_manipulation = 'UPDATE'")
-		s.text(" AND event_object_table = ").param(t.name).text(" AND event_object_schema = ")
-		if t.schema == "" {
-			s.text("database())")
-		} else {
-			s.param(t.schema).text(")")
-		}
+		s.text(" AND event_object_table = ").param(t.name).text(" AND event_object_schema = ").mySQLSchema(t.schema).text(")")
 	}
 	var kind tableKind
 	if err := db.QueryRowContext(ctx, s.query.String(), s.args...).Scan(&kind); err != nil {
@@ -52,4 +47,12 @@ func (t *Table) kind(ctx context.Context, db DB) (tableKind, error) {
 func (s *statement) inSQLiteSchema(schema, objectType, table string) *statement {
 	s.text("EXISTS (SELECT 1 FROM `" + cmp.Or(schema, "main") + "`.sqlite_master WHERE type = '" + objectType + "'")
 	return s.text(" AND tbl_name = ").param(table).text(" COLLATE NOCASE)")
+}
+
+// mySQLSchema writes the name of a schema, or of the current one if that is empty.
+func (s *statement) mySQLSchema(schema string) *statement {
+	if schema == "" {
+		return s.text("database()")
+	}
+	return s.param(schema)
 }

@@ -20,7 +20,8 @@ type DB interface {
 }
 
 // Table fences the rows of an SQL table. Each row stores the largest token that has written it
-// in a 64-bit integer column. NULL and 0 mean that no holder has written the row yet.
+// in a 64-bit integer column. NULL and 0 mean that no holder has written the row yet. The first write reads the column's
+// type, so use one Table only with databases whose schemas agree. A type that can't be read is trusted.
 //
 // A write relies on the number of changed rows that the database reports. Triggers and rules may add
 // to a write, but must not skip or redirect it. If no row changes for that reason, the write is not
@@ -28,12 +29,13 @@ type DB interface {
 // MySQL, triggers run twice for a write that changes no value, unless the database user has the
 // TRIGGER privilege, which lets Table see that the triggers exist.
 //
-// A Table is immutable and safe for concurrent use.
+// A Table is safe for concurrent use.
 type Table struct {
 	dialect                   Dialect
 	table, key, fence, holder string // quoted; holder is empty if there is no such column
 	by                        string
 	schema, name              string // the parts of table, unquoted; schema may be empty
+	column                    *column
 }
 
 // Names holds the names of a table and its columns. They are quoted in statements,
@@ -57,7 +59,7 @@ func NewTable(d Dialect, n Names) (*Table, error) {
 	if d < Postgres || d > MySQL {
 		return nil, invalid("unknown dialect %d; use Postgres, SQLite or MySQL", d)
 	}
-	t := &Table{dialect: d}
+	t := &Table{dialect: d, column: &column{name: strings.Clone(n.Fence)}}
 	var parts []string
 	for part := range strings.SplitSeq(n.Table, ".") {
 		q, err := d.quote("table", part)
@@ -116,7 +118,8 @@ var ErrNoRow = errors.New("fence: no such row")
 // Errors:
 //   - [ErrStale], as a [*StaleError]. Nothing was written.
 //   - [ErrNoRow]. Nothing was written.
-//   - holdfast.ErrInvalid for an invalid token or column, or if set is empty. Nothing was written.
+//   - holdfast.ErrInvalid for an invalid token or column, if set is empty, or if the fence column is too small for the
+//     token. Nothing was written.
 //   - holdfast.ErrInvalid if the key is not unique. All matching rows that passed the check were written.
 //   - holdfast.ErrUncertain if a trigger or rule may have handled the write. See [Table].
 //   - The database's error, for example for a misspelled name. If ctx is a hold's context and the
@@ -138,6 +141,9 @@ func (t *Table) Claim(ctx context.Context, db DB, token int64, key any) error {
 func (t *Table) update(ctx context.Context, db DB, token int64, key any, set []Assignment) error {
 	columns, err := t.check(token, set)
 	if err != nil {
+		return err
+	}
+	if err := t.checkColumn(ctx, db, token); err != nil {
 		return err
 	}
 	s := &statement{dialect: t.dialect}
@@ -185,6 +191,9 @@ func (t *Table) Put(ctx context.Context, db DB, token int64, key any, set ...Ass
 		if a.computed {
 			return invalid("Put can't assign an expression to column %s, because the row may be new; use Update or Set", columns[i])
 		}
+	}
+	if err := t.checkColumn(ctx, db, token); err != nil {
+		return err
 	}
 	if t.dialect == MySQL {
 		return t.putInSteps(ctx, db, token, key, set, columns)

@@ -182,7 +182,8 @@ func TestNonUniqueKeyIsInvalid(t *testing.T) {
 func TestPostgresStatements(t *testing.T) {
 	table, err := fence.NewTable(fence.Postgres, fence.Names{Table: "shop.orders", Key: "id", Fence: "f"})
 	require.NoError(t, err)
-	db := &spy{}
+	sqlite, _ := accounts(t) // it has no catalog of Postgres, so the column's type can't be read
+	db := &spy{DB: sqlite}
 	require.ErrorIs(t, table.Update(t.Context(), db, 3, "k", fence.Set("a", 1)), errSpy)
 	require.Equal(t, `UPDATE "shop"."orders" SET "a" = $1, "f" = $2 WHERE "id" = $3 AND coalesce("f", 0) <= $4`, db.query)
 	require.Equal(t, []any{1, int64(3), "k", int64(3)}, db.args)

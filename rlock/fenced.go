@@ -18,7 +18,7 @@ import (
 // the same name exclude each other, but the holds of the other kind have no token.
 //
 // A token is the server's time in microseconds, or the previous token plus one if that is larger. It has 16 digits, so
-// store it in 64 bits; a JSON number holds it exactly. Tokens therefore keep growing when Redis loses data, if the clocks
+// store it in 64 bits; a JSON number holds it exactly, but Lua's cjson rounds it. Tokens keep growing when Redis loses data, if the clocks
 // of the servers differ by less than the duration of the failover or restart. Redisson only increments the last token,
 // so if it shares the name, call [FencedLock.RaiseToken] after a loss.
 //

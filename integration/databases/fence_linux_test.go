@@ -63,6 +63,7 @@ func TestFence(t *testing.T) {
 			t.Run("AtOnce", func(t *testing.T) { atOnce(t, d.table(t, db, "d", "")) })
 			t.Run("InsertedDuringUpdate", func(t *testing.T) { insertedDuringUpdate(t, d.table(t, db, "e", "")) })
 			t.Run("DivertingTrigger", func(t *testing.T) { d.divertingTrigger(t, db) })
+			t.Run("SmallColumns", func(t *testing.T) { d.smallColumns(t, db) })
 			t.Run("MisspeltNames", func(t *testing.T) { d.misspeltNames(t, db) })
 			if d.dialect == fence.Postgres {
 				t.Run("Pgx", func(t *testing.T) { d.withPgx(t, db) })
