@@ -7,9 +7,9 @@
 --
 -- Returns  0  it is open, or has opened since the first check
 --          1  the key holds a string that is not a count
+--          2  after the first check, both keys are gone: Redis has lost them, or KEYS[2] has expired
 --          10 + n  it is closed; n is the value of KEYS[2]
--- Writes   KEYS[2] if the latch is closed, and its expiry. An opening is recorded only while
---          that key exists      Publishes  nothing
+-- Writes   KEYS[2] if the latch is closed, and its expiry      Publishes  nothing
 -- Repeat   safe: it never changes an existing value
 local count, ttl, seen = redis.call('GET', KEYS[1]), ARGV[1], ARGV[2]
 
@@ -23,7 +23,9 @@ local function open()
 end
 
 if not count then
-  return open()
+  local is_gone = seen and not redis.call('GET', KEYS[2])
+  open()
+  return is_gone and 2 or 0
 end
 if not string.find(count, '^%-?%d+$') then
   return 1

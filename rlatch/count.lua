@@ -31,6 +31,10 @@ end
 
 local function open(channel, message)
   redis.call('DEL', latch)
-  redis.call('SET', opened, clock[1] .. string.format('%06d', clock[2]), 'XX', 'KEEPTTL')
+  -- A waiter that finds both keys gone reports a loss, so the key is created even if it was evicted. See leastOpenedTTL.
+  local now = clock[1] .. string.format('%06d', clock[2])
+  if not redis.call('SET', opened, now, 'XX', 'KEEPTTL') then
+    redis.call('SET', opened, now, 'PX', '120000')
+  end
   return publish(channel, message)
 end

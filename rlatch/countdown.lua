@@ -7,7 +7,7 @@
 --          2  counted down to zero
 --          3  counted down to zero, but Redis rejected PUBLISH, so waiters must poll
 --          0  it was open; nothing was written
--- Writes   KEYS[1]; at zero also KEYS[3], if there are waiters      Publishes  '0' at zero
+-- Writes   KEYS[1]; at zero also KEYS[3]      Publishes  '0' at zero
 -- Repeat   see record.lua
 function operations.countdown(_, channel)
   local n = count()

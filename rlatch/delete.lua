@@ -6,7 +6,7 @@
 -- Returns  1  deleted
 --          2  deleted, but Redis rejected PUBLISH, so waiters must poll
 --          0  it did not exist
--- Writes   KEYS[1]; KEYS[3], if there are waiters      Publishes  '1' if it existed
+-- Writes   KEYS[1] and KEYS[3]      Publishes  '1' if it existed
 -- Repeat   see record.lua
 function operations.delete(_, channel)
   local n = count()

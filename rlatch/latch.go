@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -72,6 +73,7 @@ const (
 	codePublishDenied     = 2  // set, delete: succeeded, but Redis rejected PUBLISH
 	codeOpen              = 0  // await
 	codeBadValue          = 1  // await: a string that is not a count
+	codeGone              = 2  // await: the count and openedKey are both missing
 	codeClosedBase        = 10 // await: closed; the reply is this plus the value of openedKey
 )
 
@@ -153,6 +155,9 @@ func (l *Latch) Count(ctx context.Context) (int64, error) {
 //
 // Errors:
 //   - the context's error, together with the last error from Redis
+//   - ErrLost: Redis has lost the latch during the wait. That can't be told if the caller's last check is over two minutes
+//     old, as after a long outage, and Await then returns nil. If Redis evicts the latch's helper key, and Redisson or an older
+//     release then counts down to zero, the error is false
 //   - ErrInvalid: the name is invalid, or the key holds another kind of value
 //   - ErrDenied, ErrClosed
 func (l *Latch) Await(ctx context.Context) error {
@@ -179,7 +184,8 @@ func (l *Latch) TryAwait(ctx context.Context, opts ...Option) error {
 
 func (l *Latch) await(ctx context.Context, spec wait.Spec) error {
 	const opName = "await latch"
-	var seen []any // the value of openedKey at the first check
+	var seen []any          // the value of openedKey at the first check
+	var checkedAt time.Time // when the last check that found the latch closed was sent
 	spec.Channel = l.channel
 	spec.Try = func(ctx context.Context, deadline time.Time) (wait.Outcome, error) {
 		deadline = cmp.Or(deadline, time.Now().Add(l.obj.Svc.CommandTimeout))
@@ -189,17 +195,24 @@ func (l *Latch) await(ctx context.Context, spec wait.Spec) error {
 			return wait.Outcome{}, err
 		case reply.Int() == codeBadValue:
 			return wait.Outcome{}, l.obj.BadValueError(ctx)
+		case reply.Int() == codeGone && time.Since(checkedAt) < leastOpenedTTL-lease.Margin(leastOpenedTTL):
+			return wait.Outcome{}, fmt.Errorf("%w: latch %s: Redis has lost the count, and there is no sign that it reached zero; "+
+				"check whether the work has finished, and set the count again", errs.ErrLost, errs.Quote(l.obj.Name()))
 		case seen == nil:
 			seen = []any{reply.Int() - codeClosedBase}
 		}
-		return wait.Outcome{Granted: reply.Int() == codeOpen, TTL: -1}, nil
+		checkedAt = reply.SentAt
+		return wait.Outcome{Granted: reply.Int() < codeClosedBase, TTL: -1}, nil
 	}
 	return l.obj.Await(ctx, opName, object.Caller{Kind: "latch", Role: hold.Standing, Site: hold.CallSiteAt(2)}, spec)
 }
 
+// leastOpenedTTL is the shortest TTL that any client gives openedKey. count.lua has it too.
+const leastOpenedTTL = 2 * time.Minute
+
 // awaitCall returns the call of await.lua. seen is empty at the first check.
 func (l *Latch) awaitCall(seen ...any) script.Call {
-	ttl := max(2*time.Minute, 3*l.obj.Svc.Waits.Poll) // of openedKey; must outlast a waiter's sleep
+	ttl := max(leastOpenedTTL, 3*l.obj.Svc.Waits.Poll) // of openedKey; must outlast a waiter's sleep
 	argv := append([]any{ttl.Milliseconds()}, seen...)
 	return script.NewCall(awaitScript, []string{l.obj.RedisKey(), l.openedKey}, argv...)
 }

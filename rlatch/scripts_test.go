@@ -109,12 +109,15 @@ func TestDuplicateRequestsChangeNothing(t *testing.T) {
 }
 
 // A latch that had no waiters leaves no keys.
-func TestLatchWithoutWaitersLeavesNoKeys(t *testing.T) {
+func TestOpenLatchLeavesOneKeyThatExpires(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, t.Name())
 	b.run(b.set(1))
 	require.Equal(t, "2", b.run(b.countDown()))
-	require.Zero(t, b.rdb.Exists(t.Context(), b.obj.RedisKey(), b.openedKey).Val())
+	require.Zero(t, b.rdb.Exists(t.Context(), b.obj.RedisKey()).Val())
+	ttl := b.rdb.PTTL(t.Context(), b.openedKey).Val()
+	require.Positive(t, ttl)
+	require.LessOrEqual(t, ttl, leastOpenedTTL)
 }
 
 // A waiter that began before the latch opened returns, whichever round is running at its next check,

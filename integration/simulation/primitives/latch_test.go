@@ -48,3 +48,45 @@ func TestDeletedLatchOpens(t *testing.T) {
 		s.RequireElapsed(start, poll, 4, "the waiter noticed the missing key")
 	})
 }
+
+func TestWaiterReportsALostLatch(t *testing.T) {
+	playPermits(t, func(s scene) {
+		l := s.Connect().Latch(name)
+		require.NoError(s, bubble.ErrOf(l.TrySetCount(s.Ctx, 3)))
+		done := blocked(s.Context(), s, l.Await)
+		time.Sleep(time.Hour)
+		s.Servers[0].DB().FlushDB()
+		require.ErrorIs(s, <-done, holdfast.ErrLost)
+		require.NoError(s, l.Await(s.Context()), "a latch that was never set is open")
+	})
+}
+
+func TestLatchOpensAlthoughItsHelperKeyWasEvicted(t *testing.T) {
+	playPermits(t, func(s scene) {
+		l := s.Connect().Latch(name)
+		for _, open := range []func() error{
+			func() error { return l.CountDown(s.Ctx) },
+			func() error { return bubble.ErrOf(l.Delete(s.Ctx)) },
+		} {
+			require.NoError(s, bubble.ErrOf(l.TrySetCount(s.Ctx, 1)))
+			done := blocked(s.Ctx, s, l.Await)
+			helpers := bubble.Val(s, s.Admin.Keys(s.Ctx, "*opened*"))
+			require.EqualValues(s, 1, bubble.Val(s, s.Admin.Del(s.Ctx, helpers...)))
+			require.NoError(s, open())
+			require.NoError(s, <-done)
+		}
+	})
+}
+
+func TestWaiterThatWasCutOffUntilTheHelperKeyExpiredReportsNoLoss(t *testing.T) {
+	playPermits(t, func(s scene) {
+		waiter, l := s.Connect(), s.Connect().Latch(name)
+		require.NoError(s, bubble.ErrOf(l.TrySetCount(s.Ctx, 1)))
+		done := blocked(s.Context(), s, waiter.Latch(name).Await)
+		cutOff(s, process{waiter})
+		require.NoError(s, l.CountDown(s.Ctx))
+		time.Sleep(5 * time.Minute)
+		s.Link(waiter).Refuse(false)
+		require.NoError(s, <-done)
+	})
+}
