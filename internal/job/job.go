@@ -57,7 +57,9 @@ type process struct {
 	unrecorded time.Time // the last due time whose outcome it has logged as unrecorded
 	lastRunner string    // the holder ID of its last run
 	success    lastSuccess
-	latest     atomic.Pointer[view] // see status
+	// seenSuccess is the latest success of any process that it has read. A server that restarts from a snapshot may forget it.
+	seenSuccess time.Time
+	latest      atomic.Pointer[view] // see status
 }
 
 // Run takes part in running a job until ctx ends. Client.RunJob documents it.

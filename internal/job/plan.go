@@ -28,7 +28,7 @@ type plan struct {
 type schedule func(after time.Time) time.Time
 
 // plan returns what a process with this schedule does about a record at the server's time now. succeeded is the due
-// time of its own last success, or zero.
+// time of the last success that it knows of, or zero.
 func (next schedule) plan(r record, now, succeeded time.Time) plan {
 	upcoming := next(task.Later(now, r.succeeded))
 	switch {

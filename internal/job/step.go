@@ -96,7 +96,14 @@ func (p *process) look(ctx context.Context, holder string) (*state, error) {
 	if next := p.Next(now); !next.After(now) || !p.Next(next).After(next) {
 		return nil, p.lock.Object().Invalid("run", "the schedule has no two due times after %v", now.UTC())
 	}
-	s := &state{view{r, cmp.Or(holder, r.runner), now, time.Now()}, schedule(p.Next).plan(r, now, p.success.take())}
+	if !r.succeeded.After(now) { // otherwise a clock was wrong, and deleting the record must undo that
+		p.seenSuccess = task.Later(p.seenSuccess, r.succeeded)
+	}
+	succeeded := p.success.take()
+	if succeeded.After(now) || p.seenSuccess.After(succeeded) && !p.seenSuccess.After(now) {
+		succeeded = p.seenSuccess
+	}
+	s := &state{view{r, cmp.Or(holder, r.runner), now, time.Now()}, schedule(p.Next).plan(r, now, succeeded)}
 	p.publish(s.view)
 	if r.exists() {
 		p.awaited = p.Next(r.earliest.Add(-time.Nanosecond))

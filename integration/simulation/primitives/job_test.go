@@ -184,6 +184,20 @@ func TestLostRecordIsRestoredBeforeTheNextDueTime(t *testing.T) {
 	})
 }
 
+func TestRecordFromAnOlderSnapshotRepeatsNoRun(t *testing.T) {
+	playJobs(t, func(f *jobFleet) {
+		f.startThree(succeed)
+		f.requireRun(time.Hour, time.Hour)
+		time.Sleep(time.Minute)
+		snapshot := bubble.Val(f, f.Admin.Get(f.Ctx, recordKey))
+		runner := f.requireRun(2*time.Hour, 2*time.Hour).by
+		time.Sleep(time.Minute)
+		runner.stop() // the others have only seen its success
+		require.NoError(f, f.Admin.Set(f.Ctx, recordKey, snapshot, day).Err())
+		f.requireRun(3*time.Hour, 3*time.Hour)
+	})
+}
+
 func TestSuccessIsRecordedAfterAnOutage(t *testing.T) {
 	t.Parallel()
 	for kind, outage := range map[string]time.Duration{"within the lease": 10 * time.Second, "beyond it": 2 * lease} {
