@@ -123,8 +123,8 @@ var ErrNoLeader = errs.ErrNoLeader
 // ErrNotLeader means that this client is not the leader. See relection.Election.IsLeader.
 var ErrNotLeader = errs.ErrNotLeader
 
-// ErrEvicts means that Redis may evict locks when its memory is full. Only [Client.Ping] returns it. Set
-// maxmemory-policy to noeviction, or use a dedicated Redis for locks.
+// ErrEvicts means that Redis may evict keys when its memory is full. [Client.Ping] returns it for such a policy, and
+// [Client.Idempotent] once the server has evicted something. Set maxmemory-policy to noeviction, or use a dedicated Redis for locks.
 var ErrEvicts = errs.ErrEvicts
 
 // ErrNoPubSub means that locks work, but waiters get no notifications and poll. Only [Client.Ping] returns it. The

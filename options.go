@@ -52,6 +52,7 @@ type settings struct {
 	withoutReports bool
 	breakDeadlocks bool
 
+	ignoresEviction   bool
 	hasCommandTimeout bool         // from WithCommandTimeout
 	timeouts          timeouts.Set // New and Open resolve them after the options
 }
@@ -159,6 +160,12 @@ func WithPubSubIdleTimeout(d time.Duration) Option {
 		return invalidOption("WithPubSubIdleTimeout(%v): the timeout must be at least 1ms", d)
 	}
 	return validOption(func(s *settings) { s.idle = min(d, lease.Max) })
+}
+
+// WithoutEvictionCheck lets [Client.Idempotent] and holdfasthttp.Idempotency start work on a server that has evicted keys. Work
+// whose result was evicted then runs again, and nothing reports that. By default they fail with [ErrEvicts] there.
+func WithoutEvictionCheck() Option {
+	return validOption(func(s *settings) { s.ignoresEviction = true })
 }
 
 // WithoutReplicas makes the client wait for no replica. A failover can then give a lock two holders, and lose permits,

@@ -137,23 +137,28 @@ type Result struct {
 // sender's account into the name too. Otherwise one account can get the result of another.
 //
 // fn runs under the lock with the given name, and gets the hold's context. If fn fails or panics, the process crashes
-// or the lock is lost, nothing is stored, and the next call runs fn again. The options are those of Locker.TryLock. So
+// or the hold ends before fn returns, nothing is stored, and the next call runs fn again. The options are those of Locker.TryLock. So
 // if another call with the same name is running, Idempotent waits for it only if you pass [Wait].
 //
 // While Redis is unavailable, fn isn't called. Once fn has succeeded, Idempotent waits for the result to be stored, for up to
 // the command timeout, even if ctx ends sooner. If Redis or its replicas don't confirm that, it still returns the result and
-// nil. The client keeps the lock, and retries storing the result for up to one lease, or until the client is closed. So call
-// [Client.Shutdown] before the process exits. If the retries never succeed, the client logs an error, and a duplicate runs fn
-// again. The retries use the values of ctx, so ctx must not be a pooled context such as a *gin.Context.
+// nil. The client then keeps the lock for up to one lease, and keeps trying to store the result until keep has passed or the client
+// is closed. So call [Client.Shutdown] before the process exits. Without the lock, the client gives up if Redis refuses the write,
+// or if over 64 MiB of results are waiting. It logs an error for each result that it gives up, and a duplicate runs fn again. The
+// retries use the values of ctx, so ctx must not be a pooled context such as a *gin.Context.
+//
+// A result is never replaced. If the lock was lost and another call has stored a different result, Idempotent returns that
+// result, and logs that the work has run twice.
 //
 // Errors:
 //
 //   - [ErrNotAcquired] if another call is running, or if the caller holds the lock with that name.
 //   - The error of fn. That can be the ErrNotAcquired of another lock; NotAcquiredError.Name tells which lock was busy.
-//   - [ErrLost], [ErrNotHeld] or [ErrClosed] if the hold ended before fn returned, or if Redis then reports its loss. [ErrDenied]
+//   - [ErrLost], [ErrNotHeld] or [ErrClosed] if the hold ended before fn returned, or if another call has the lock by then. [ErrDenied]
 //     if Redis refuses to store the result. If fn has succeeded, Result.Value is still its value.
 //   - [ErrNotReplicated] if the call finds a stored result, but too few replicas acknowledge that result. The call then
 //     returns this error instead of the result.
+//   - [ErrEvicts] if there is no result, and the server has evicted keys and may do so again. See [WithoutEvictionCheck].
 //   - [ErrInvalid] if fn is nil, or keep is less than a millisecond or lacks its unit.
 //   - The other errors of TryLock.
 func (c *Client) Idempotent(ctx context.Context, name string, keep time.Duration,

@@ -27,6 +27,7 @@ type exchange struct {
 	*idempotency
 	w    http.ResponseWriter
 	r    *http.Request
+	key  string // the Idempotency-Key
 	body []byte
 
 	sharedName, ownName string
@@ -56,7 +57,7 @@ var (
 // serveOnce runs the handler or replays its response.
 func (m *idempotency) serveOnce(w http.ResponseWriter, r *http.Request, key string, body []byte) {
 	caller, path := m.cfg.Caller(r), r.URL.EscapedPath()
-	x := &exchange{idempotency: m, w: w, r: r, body: body, sharedName: namePrefix + digest(caller, r.Method, path, key)}
+	x := &exchange{idempotency: m, w: w, r: r, key: key, body: body, sharedName: namePrefix + digest(caller, r.Method, path, key)}
 	if r.Context().Value(runningKey(x.sharedName)) != nil { // the middleware is applied twice
 		x.callHandler(r.Context(), w)
 		return
@@ -100,6 +101,8 @@ func (x *exchange) serve(ctx context.Context) {
 			x.logUnstored(name, err)
 		}
 		x.replyToSilence()
+	case x.rec != nil && stored.Status != 0 && !stored.isMarker() && !x.rec.resp.TooLarge: // another run has stored its response first
+		x.replay(stored)
 	case x.rec != nil:
 		if err != nil && !errors.Is(err, errRetryable) {
 			x.logUnstored(name, err)
@@ -109,6 +112,8 @@ func (x *exchange) serve(ctx context.Context) {
 		x.rec.send()
 	case errors.Is(err, holdfast.ErrNotAcquired), errors.Is(err, errOtherName), stored.isMarker():
 		x.serveDuplicate(ctx)
+	case errors.Is(err, holdfast.ErrEvicts):
+		x.uncomparable(err, "The server can't tell whether a request with this Idempotency-Key was already served, so it hasn't served this one.")
 	case err != nil:
 		x.unavailable(err)
 	default:

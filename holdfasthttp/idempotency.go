@@ -39,8 +39,8 @@ type IdempotencyConfig struct {
 	// If 500 is Retryable, the handler may run twice, as with Client.Idempotent: after it has left no response, and if its
 	// response isn't stored before its lock is lost.
 	Retryable func(status int) bool
-	// Log receives the failures to check a key, at most one per second, and the requests whose outcome is unknown. The
-	// default is slog.Default.
+	// Log receives the failures to check a key, at most one per second, and each key whose outcome is unknown, at most once a
+	// minute. That record has the request's context and its Idempotency-Key. The default is slog.Default.
 	Log *slog.Logger
 }
 
@@ -78,6 +78,7 @@ const (
 //   - 422 if the first request had another query or body. The bytes are compared, so a client must not re-encode its
 //     JSON.
 //   - 500 if the outcome of the first request is unknown.
+//   - 500 if no response is stored, and Redis has evicted keys and may do so again. See [holdfast.WithoutEvictionCheck].
 //   - 500 if outer middleware has consumed the body, unless it has restored the body or parsed it as a form without
 //     files. If the body is only shorter than its Content-Length, or is empty and of unknown length, the first request
 //     runs and its retries get 500. A partly read chunked body isn't detected.
@@ -103,7 +104,7 @@ func Idempotency(client *holdfast.Client, cfg IdempotencyConfig) (Middleware, er
 	result.ServicesOf(client).Setup.CheckUnitTo(cfg.Log, core.KeepTime, cfg.Keep)
 	shared := idempotency{
 		client: client, cfg: cfg, mayRepeat: cfg.Retryable != nil && cfg.Retryable(http.StatusInternalServerError),
-		failures: &failureLog{log: cfg.Log}, unknowns: &failureLog{log: cfg.Log}, storedFailure: &sync.Once{},
+		failures: &failureLog{log: cfg.Log}, unknowns: &nameLimit{}, storedFailure: &sync.Once{},
 	}
 	return func(next http.Handler) http.Handler {
 		m := shared
@@ -118,7 +119,7 @@ type idempotency struct {
 	// mayRepeat means that the handler may run again after it has left no response, so no marker is stored.
 	mayRepeat     bool
 	failures      *failureLog // to check a key
-	unknowns      *failureLog // retries that have found a marker without a lock
+	unknowns      *nameLimit  // of the records about an unknown outcome
 	storedFailure *sync.Once
 	next          http.Handler
 }

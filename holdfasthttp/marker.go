@@ -1,10 +1,13 @@
 package holdfasthttp
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"net/http"
+	"slices"
+	"strings"
 
 	"github.com/holdfast-go/holdfast/internal/result"
 )
@@ -21,7 +24,7 @@ var errLeftMarker = errors.New("an earlier request left no response: it crashed,
 // know markers replays it.
 func (x *exchange) markerFor(name string) *result.Marker {
 	// OnLeft can run after the request has ended, when a framework may have reused its memory.
-	log, svc, request := x.failures, result.ServicesOf(x.client), x.logAttrs()
+	logUnknown := x.unknownLogger(name)
 	return &result.Marker{
 		New: func() ([]byte, error) {
 			body, err := json.Marshal(problem{http.StatusText(http.StatusConflict), http.StatusConflict, stillRunning})
@@ -35,9 +38,18 @@ func (x *exchange) markerFor(name string) *result.Marker {
 				Run:    rand.Text(),
 			})
 		},
-		OnLeft: func(cause error) {
-			log.logger().Error(unknownOutcome, append(request, "key", result.Key(svc, name), "cause", cause)...)
-		},
+		OnLeft: logUnknown,
+	}
+}
+
+// unknownLogger returns a function that logs that the outcome of this request is unknown. It keeps nothing of the request but its context.
+func (x *exchange) unknownLogger(name string) func(cause error) {
+	log, unknowns, svc := x.failures.logger(), x.unknowns, result.ServicesOf(x.client)
+	ctx, request := context.WithoutCancel(x.r.Context()), append(x.logAttrs(), "idempotency_key", strings.Clone(x.key))
+	return func(cause error) {
+		if unknowns.admit(name) {
+			log.ErrorContext(ctx, unknownOutcome, append(slices.Clip(request), "key", result.Key(svc, name), "cause", cause)...)
+		}
 	}
 }
 
@@ -47,7 +59,7 @@ func (x *exchange) replyToMarker(name string, status result.Status) {
 		x.conflict()
 		return
 	}
-	x.unknowns.add(unknownOutcome, errLeftMarker, append(x.logAttrs(), "key", result.Key(result.ServicesOf(x.client), name))...)
+	x.unknownLogger(name)(errLeftMarker)
 	x.outcomeUnknown()
 }
 

@@ -7,9 +7,12 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
@@ -109,6 +112,43 @@ func TestHandlerThatPanicsDoesNotRunAgain(t *testing.T) {
 	}
 }
 
+type traceKey struct{}
+
+// tracing adds the trace of a record's context, as the handlers of tracing libraries do.
+type tracing struct{ slog.Handler }
+
+func (h tracing) Handle(ctx context.Context, r slog.Record) error {
+	r.Add("trace", ctx.Value(traceKey{}))
+	return h.Handler.Handle(ctx, r)
+}
+
+func TestEachKeyWithAnUnknownOutcomeIsLoggedOnce(t *testing.T) {
+	t.Parallel()
+	rdb := redistest.Start(t).Client(t)
+	orders := []string{"order-1", "order-2", "order-3"}
+	// sendAll sends each order twice to a new process, and requires one record for each.
+	sendAll := func(handler http.HandlerFunc) {
+		log := new(redistest.Diary)
+		once, err := holdfasthttp.Idempotency(clienttest.New(t, rdb),
+			holdfasthttp.IdempotencyConfig{Caller: user, Log: slog.New(tracing{slog.NewTextHandler(log, nil)})})
+		require.NoError(t, err)
+		for _, order := range slices.Concat(orders, orders) {
+			r := httptest.NewRequestWithContext(context.WithValue(t.Context(), traceKey{}, "of-"+order), http.MethodPost, "/", nil)
+			r.Header.Set("Idempotency-Key", order)
+			func() {
+				defer func() { _ = recover() }() // as a server does
+				once(handler).ServeHTTP(httptest.NewRecorder(), r)
+			}()
+		}
+		require.Equal(t, len(orders), strings.Count(log.String(), "is unknown"), log.String())
+		for _, order := range orders {
+			require.Regexp(t, "is unknown.* idempotency_key="+order+" .* trace=of-"+order, log.String())
+		}
+	}
+	sendAll(func(http.ResponseWriter, *http.Request) { panic("broken") })
+	sendAll(func(http.ResponseWriter, *http.Request) { t.Error("the handler has run again") })
+}
+
 func TestMarkerSurvivesAFailover(t *testing.T) {
 	t.Parallel()
 	primary := redistest.Start(t)
@@ -174,11 +214,11 @@ func TestResponseThatAnAdapterHidesIsNoSuccess(t *testing.T) {
 			http.Error(inner, "declined", http.StatusPaymentRequired)
 		}
 	}))
-	first := send("POST /?token=s3cret", "", "Idempotency-Key: s3cret")
+	first := send("POST /?token=s3cret", "", key)
 	require.Equal(t, reply{http.StatusPaymentRequired, first.header, "declined\n"}, first)
 	require.Equal(t, "11", first.header.Get("Early")+first.header.Get("Late"))
 	require.Contains(t, log.String(), "returned without a response")
-	require.Equal(t, http.StatusInternalServerError, send("POST /?token=s3cret", "", "Idempotency-Key: s3cret").status)
+	require.Equal(t, http.StatusInternalServerError, send("POST /?token=s3cret", "", key).status)
 	require.NotContains(t, log.String(), "s3cret")
 }
 

@@ -10,15 +10,17 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/eviction"
 	"github.com/holdfast-go/holdfast/internal/timeouts"
 	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 // server is what a server says about itself.
 type server struct {
-	info    map[string]string // the fields of INFO
-	infoErr error             // why info is empty
-	hello   map[string]string // the fields of HELLO, if INFO doesn't tell the mode or suggests a lone node
+	info     map[string]string // the fields of INFO
+	eviction eviction.Status
+	infoErr  error             // why info is empty
+	hello    map[string]string // the fields of HELLO, if INFO doesn't tell the mode or suggests a lone node
 }
 
 // describe asks a server about itself. Locks need neither command, so their errors fail no check.
@@ -26,7 +28,7 @@ func (c checkup) describe(ctx context.Context, node redis.UniversalClient) serve
 	text, err := query(ctx, c, func(ctx context.Context) (string, error) {
 		return transport.Send(ctx, node, func(to redis.Cmdable) *redis.StringCmd { return to.Info(ctx) }).Result()
 	})
-	srv := server{info: parseInfo(text), infoErr: err}
+	srv := server{info: parseInfo(text), eviction: eviction.Parse(text), infoErr: err}
 	seemsLoneNode := srv.mode() == "cluster" && !c.svc.Runner.IsCluster
 	if srv.mode() == "" || seemsLoneNode { // every ACL user may send HELLO
 		srv.hello, _ = query(ctx, c, func(ctx context.Context) (map[string]string, error) {
@@ -89,17 +91,20 @@ func (s server) checkVersion() Check {
 }
 
 func (s server) checkEviction() Check {
-	switch policy := s.info["maxmemory_policy"]; {
-	case policy == "":
+	switch e := s.eviction; {
+	case e.Policy == "":
 		return s.unknown(Eviction, "CONFIG GET maxmemory-policy")
-	case policy == "noeviction":
+	case e.Policy == "noeviction":
 		return passed(Eviction, "maxmemory-policy is noeviction")
-	case s.info["maxmemory"] == "0":
+	case !e.MayEvict:
 		return passed(Eviction, "there is no memory limit")
-	default:
-		err := fmt.Errorf("%w: maxmemory-policy is %s", errs.ErrEvicts, policy)
-		return problem(Eviction, Warning, err, "set noeviction, or use a dedicated Redis for locks")
 	}
+	consequence := "nothing has been evicted yet, so Idempotent and Idempotency work until something is"
+	if s.eviction.Evicts() {
+		consequence = fmt.Sprintf("%d keys have been evicted, so Idempotent and Idempotency refuse new work, unless the client has WithoutEvictionCheck", s.eviction.Evicted)
+	}
+	err := fmt.Errorf("%w: maxmemory-policy is %s; %s", errs.ErrEvicts, s.eviction.Policy, consequence)
+	return problem(Eviction, Warning, err, "set noeviction, or use a dedicated Redis for locks")
 }
 
 // checkTLS reports how a connection that works is secured.

@@ -24,7 +24,7 @@ var (
 	ErrClosed        = errors.New("holdfast: client closed")
 	ErrNoLeader      = errors.New("holdfast: nobody leads")
 	ErrNotLeader     = errors.New("holdfast: this client doesn't lead")
-	ErrEvicts        = errors.New("holdfast: Redis may throw locks away")
+	ErrEvicts        = errors.New("holdfast: Redis may evict keys")
 	ErrNoPubSub      = errors.New("holdfast: no notifications, so waiters poll")
 	ErrUncertain     = errors.New("holdfast: outcome unknown")
 	ErrInvalid       = errors.New("holdfast: invalid argument")

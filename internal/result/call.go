@@ -1,19 +1,17 @@
 package result
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/owner"
-	"github.com/holdfast-go/holdfast/internal/repeat"
 	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // Outcome is what Do returns. It has the fields of holdfast.Result.
@@ -24,9 +22,20 @@ type Outcome struct {
 
 const ownLockNote = "the caller itself holds the lock of that name, or is inside Idempotent with that name; give Idempotent a name of its own"
 
+// Shared is what the calls of one client share. The zero value is ready to use.
+type Shared struct {
+	// IgnoresEviction is set by WithoutEvictionCheck.
+	IgnoresEviction bool
+
+	watches   Watches
+	evictions evictions
+	// pendingBytes is the size of the results that are retried without their locks.
+	pendingBytes atomic.Int64
+}
+
 // Do returns the stored result of the operation that l guards. If there is none, it calls fn under l and stores its
 // result for the duration keep. Client.Idempotent documents blocking, cancellation and the errors.
-func Do(ctx context.Context, l *lock.Lock, watches *Watches, keep time.Duration,
+func Do(ctx context.Context, l *lock.Lock, shared *Shared, keep time.Duration,
 	fn func(context.Context) ([]byte, error), site hold.CallSite, opts []hold.Option,
 ) (Outcome, error) {
 	options, err := hold.ParseOptions(opts)
@@ -37,13 +46,16 @@ func Do(ctx context.Context, l *lock.Lock, watches *Watches, keep time.Duration,
 		}
 		return Outcome{Value: value, Replayed: found}, err
 	}
-	c := call{lock: l, watches: watches, fn: fn, keep: keep, isOwnLock: l.Encloses(owner.ScopeOf(ctx))}
+	c := call{Shared: shared, lock: l, fn: fn, keep: keep, isOwnLock: l.Encloses(owner.ScopeOf(ctx))}
 	ctx = WithOwner(ctx, l.Name())
 	if l.Encloses(owner.ScopeOf(ctx)) { // re-entering would run fn twice
 		return Outcome{}, &errs.NotAcquiredError{Name: l.Name(), Remaining: -1, Note: ownLockNote}
 	}
 	if err != nil {
 		return Outcome{}, err
+	}
+	if !shared.IgnoresEviction {
+		c.reading = shared.evictions.read(l.Object())
 	}
 	opts = append(slices.Clip(opts), hold.Continues) // the call had its turn with its first read
 	if options.Waits(false) {
@@ -78,11 +90,12 @@ func loadInTime(ctx context.Context, l *lock.Lock, wait time.Duration) (value []
 
 // call is a call of Do that has found no result.
 type call struct {
+	*Shared
 	lock    *lock.Lock
-	watches *Watches
 	fn      func(context.Context) ([]byte, error)
 	keep    time.Duration
 	hold    hold.Impl // set once the lock is acquired
+	reading *reading  // of its server's evictions; nil if they are ignored
 	// isOwnLock means that the caller's explicit owner has the lock. Another goroutine of that owner may release it.
 	isOwnLock bool
 }
@@ -122,12 +135,10 @@ func (c call) awaitAndRun(ctx context.Context, site hold.CallSite, opts []hold.O
 	return c.run(context.WithoutCancel(ctx))
 }
 
-// storeBackoff is the delay between attempts to store a result in the background.
-const storeBackoff = 200 * time.Millisecond
-
 // run calls fn, stores its result and releases the lock. ctx is never canceled.
 func (c call) run(ctx context.Context) (Outcome, error) {
-	if m, ok := ctx.Value(markerKey(c.lock.Name())).(*Marker); ok {
+	refusal := c.checkEviction()
+	if m, ok := ctx.Value(markerKey(c.lock.Name())).(*Marker); ok && refusal == nil {
 		return c.runMarked(ctx, m)
 	}
 	obj, isRetrying := c.lock.Object(), false
@@ -137,12 +148,14 @@ func (c call) run(ctx context.Context) (Outcome, error) {
 		}
 	}()
 	value, found, err := Load(c.hold.Context(), obj, c.hold.Owner())
-	if err != nil {
+	switch {
+	case err != nil:
 		return Outcome{}, err
-	}
-	if found {
+	case found:
 		c.watches.Announce(obj, value)
 		return Outcome{Value: value, Replayed: true}, nil
+	case refusal != nil:
+		return Outcome{}, refusal
 	}
 	if value, err = c.fn(c.hold.Context()); err != nil {
 		if ended := c.hold.EndedError(); ended != nil { // the error of fn may be just context.Canceled
@@ -153,58 +166,25 @@ func (c call) run(ctx context.Context) (Outcome, error) {
 	if err = c.hold.EndedError(); err != nil {
 		return Outcome{Value: value}, err
 	}
-	err = c.store(ctx, value)
-	if err == nil || errors.Is(err, errs.ErrNotHeld) {
-		return Outcome{Value: value}, err
+	own := string(value) // a copy: the command may outlive the call
+	other, err := c.store(ctx, own)
+	switch {
+	case other != nil:
+		return *other, nil
+	case err == nil:
+		return Outcome{Value: value}, nil
 	}
-	// Releasing now would let the next call run fn again.
-	own, first := bytes.Clone(value), err
-	isRetrying = obj.Svc.Tasks.Go(func() { c.retryStore(ctx, own, first) })
-	if !isRetrying {
-		c.logUnstored(first, first)
-	}
-	if isRefusal(err) {
+	isRetrying = c.storeInBackground(ctx, own, err) // releasing now would let the next call run fn again
+	if isRefusal(err) || errors.Is(err, errs.ErrNotHeld) {
 		return Outcome{Value: value}, err
 	}
 	return Outcome{Value: value}, nil // an error would invite a retry of work that has succeeded
 }
 
-// isRefusal reports whether Redis has refused to store a result.
-func isRefusal(err error) bool { return errors.Is(err, errs.ErrDenied) || script.IsWrongType(err) }
-
-// store stores the result, and passes it to the calls of this client that wait for it.
-func (c call) store(ctx context.Context, value []byte) error {
-	err := Store(ctx, c.lock.Object(), c.hold, value, c.keep)
-	if err == nil {
-		c.watches.Announce(c.lock.Object(), value)
+// checkEviction returns ErrEvicts if no new work may start.
+func (c call) checkEviction() error {
+	if c.reading == nil {
+		return nil
 	}
-	return err
-}
-
-// retryStore tries to store the result for one lease, or for longer if the hold has a longer lease. It then releases the lock.
-// first is the error of the first attempt.
-func (c call) retryStore(ctx context.Context, value []byte, first error) {
-	svc, err := c.lock.Object().Svc, first
-	end := time.Now().Add(max(svc.Lease, time.Until(c.hold.ExpiresAt())))
-	for task.Sleep(storeBackoff, svc.Tasks.Done()) {
-		err = c.store(ctx, value)
-		if err == nil || errors.Is(err, errs.ErrNotHeld) || time.Now().After(end) {
-			break
-		}
-	}
-	if err != nil {
-		c.logUnstored(first, err)
-	}
-	svc.ReleaseOrLog(ctx, c.hold)
-}
-
-// logUnstored logs a result that may be missing. Unless its caller has had the first error, even a client without a logger shows
-// every such record, because an operator needs each name. An outage causes at most one for each call that was running.
-func (c call) logUnstored(first, last error) {
-	mark := repeat.Admitted()
-	if isRefusal(first) {
-		mark = repeat.Usually()
-	}
-	c.lock.Object().Svc.Log.ErrorContext(mark, "holdfast: the result of an idempotent call may not be stored; a duplicate may run it again",
-		"name", c.lock.Name(), "cause", last)
+	return c.evictions.check(c.hold.Context(), c.lock.Object(), c.reading)
 }

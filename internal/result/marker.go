@@ -7,7 +7,6 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // Marker makes a call of Do run its function at most once. The call stores a marker before it calls the function, and other
@@ -16,12 +15,14 @@ import (
 type Marker struct {
 	// New returns the marker. No other call may store the same value.
 	New func() ([]byte, error)
-	// OnLeft is called if the marker may stay although the function has returned. It can run after Do has returned.
+	// OnLeft is called if the marker may stay although the function has ended. It can run after Do has returned.
 	OnLeft func(cause error)
 }
 
 // ErrNoResult is the error of a function that has no result, but may have had an effect.
 var ErrNoResult = errors.New("the handler returned without a response")
+
+var errPanicked = errors.New("the handler panicked")
 
 // errSuperseded means that a marker was lost, and another call has stored something in its place.
 var errSuperseded = errors.New("the marker is gone, and another call has run")
@@ -78,7 +79,7 @@ func (c call) runMarked(ctx context.Context, m *Marker) (Outcome, error) {
 		return Outcome{}, &errs.NotHeldError{Name: obj.Name(), Reason: errs.Lost}
 	}
 
-	value, err := c.fn(c.hold.Context())
+	value, err := mc.callFn()
 	var next replacement
 	switch {
 	case errors.Is(err, ErrNoResult):
@@ -97,6 +98,19 @@ func (c call) runMarked(ctx context.Context, m *Marker) (Outcome, error) {
 		}
 	}
 	return Outcome{Value: value}, err
+}
+
+// callFn calls the function, and reports the marker if that doesn't return.
+func (c *markedCall) callFn() ([]byte, error) {
+	hasReturned := false
+	defer func() {
+		if !hasReturned {
+			c.onLeft(errPanicked)
+		}
+	}()
+	value, err := c.fn(c.hold.Context())
+	hasReturned = true
+	return value, err
 }
 
 // replace replaces the marker. It returns errSuperseded if another call has stored something.
@@ -123,10 +137,10 @@ func (c *markedCall) needsSecondRemoval(next replacement) bool {
 func (c *markedCall) retryInBackground(ctx context.Context, next replacement, failure error) bool {
 	svc := c.lock.Object().Svc
 	isStarted := svc.Tasks.Go(func() {
-		err := c.retry(ctx, next, failure)
+		err := c.retryReplace(ctx, next, failure)
 		svc.ReleaseOrLog(ctx, c.hold)
 		if err == nil && c.needsSecondRemoval(next) {
-			err = c.retry(ctx, next, c.replace(ctx, next))
+			err = c.retryReplace(ctx, next, c.replace(ctx, next))
 		}
 		if err != nil {
 			c.onLeft(err)
@@ -138,13 +152,7 @@ func (c *markedCall) retryInBackground(ctx context.Context, next replacement, fa
 	return isStarted
 }
 
-// retry repeats replace after the error err, until the marker has expired or the client is closed. The delay is a fiftieth of the
-// time so far, so a write that can never succeed is sent about 500 times in a day.
-func (c *markedCall) retry(ctx context.Context, next replacement, err error) error {
-	start, closed := time.Now(), c.lock.Object().Svc.Tasks.Done()
-	for err != nil && !errors.Is(err, errSuperseded) && time.Since(start) < c.keep &&
-		task.Sleep(max(storeBackoff, time.Since(start)/50), closed) {
-		err = c.replace(ctx, next)
-	}
-	return err
+// retryReplace repeats replace after the error err.
+func (c *markedCall) retryReplace(ctx context.Context, next replacement, err error) error {
+	return c.retry(err, func(err error) bool { return !errors.Is(err, errSuperseded) }, func() error { return c.replace(ctx, next) })
 }

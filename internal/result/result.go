@@ -9,7 +9,6 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/object"
@@ -58,21 +57,4 @@ func Load(ctx context.Context, lock *object.Object, holder string) (value []byte
 		return nil, false, &errs.NotHeldError{Name: lock.Name(), Reason: errs.Lost}
 	}
 	return nil, false, nil
-}
-
-// Store stores a result for the duration keep, and retries for the command timeout. It returns ErrNotHeld if h has
-// ended or is gone from Redis. After any other error the caller may try again.
-func Store(ctx context.Context, lock *object.Object, h hold.Impl, value []byte, keep time.Duration) error {
-	if err := h.EndedError(); err != nil { // its holder ID may have passed to another caller of this client
-		return err
-	}
-	call := script.NewCall(storeScript, scriptKeys(lock), h.Owner(), string(value), keep.Milliseconds()) // a copy: the command may outlive the call
-	reply := lock.Svc.Send(ctx, call.Replicated(func(val any) bool { return val == int64(1) }))
-	switch {
-	case reply.Err != nil:
-		return errs.Failed("store the result of", lock.Name(), reply.Err, reply.MaybeRan)
-	case reply.Int() != 1:
-		return &errs.NotHeldError{Name: lock.Name(), Reason: errs.Lost}
-	}
-	return nil
 }

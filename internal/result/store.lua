@@ -1,23 +1,31 @@
--- store.lua: store the result of an operation, if the caller still holds its lock.
+-- store.lua: store the result of an operation, unless another call has a result or is running.
 --
 -- KEYS[1]  lock     hash: holder ID -> 1; see lib_holder.lua in rlock
 -- KEYS[2]  result   string
--- ARGV[1]  holder   the caller's holder ID
+-- ARGV[1]  holder   the caller's holder ID, or '' once its hold has ended
 -- ARGV[2]  value
 -- ARGV[3]  keep     integer > 0: the result's time to live in ms
 --
--- Returns  1  a result is stored
---          0  the caller doesn't hold the lock; nothing was written
+-- Returns  1  the value is stored
+--          the different result of another call, a string; it stays
+--          0  there is no result, and another holder has the lock; nothing was written
 -- Writes   KEYS[2]      Publishes  nothing
--- Repeat   safe: a result is never replaced. A late duplicate can pass the check only while the same client
---          holds the lock, and then stores the result of a run that did finish
+-- Repeat   safe: a result is never replaced. A late duplicate can only store the result of a run that did finish
 local lock, result, holder, value, keep = KEYS[1], KEYS[2], ARGV[1], ARGV[2], ARGV[3]
 
-if redis.call('HEXISTS', lock, holder) == 0 then
-  redis.call('HDEL', lock, holder) -- changes nothing, but raises READONLY on a demoted primary, whose data is stale
-  return 0
+local stored = redis.call('GET', result)
+if stored then
+  local ttl = redis.call('PTTL', result)
+  if ttl > 0 then
+    redis.call('PEXPIRE', result, string.format('%.0f', ttl)) -- a write, so that WAIT covers the one that stored it
+  end
+  return stored == value and 1 or stored
 end
-if not redis.call('SET', result, value, 'PX', keep, 'NX') then
-  redis.call('PEXPIRE', result, keep) -- a write, so that WAIT covers the earlier one
+for _, other in ipairs(redis.call('HKEYS', lock)) do
+  if other ~= holder and string.sub(other, 1, 5) ~= 'done.' then -- a lock in its minimum hold time belongs to nobody
+    redis.call('HDEL', lock, 'holdfast:none') -- changes nothing, but raises READONLY on a demoted primary, whose data is stale
+    return 0
+  end
 end
+redis.call('SET', result, value, 'PX', keep)
 return 1

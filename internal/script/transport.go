@@ -25,6 +25,8 @@ type Transport interface {
 	// Read runs a query. If a demoted primary answers, Read checks again on a new connection, and fails if that leads to a
 	// replica too. A client whose address has never led to a primary gets the replica's answer.
 	Read(ctx context.Context, q Query) (Value, error)
+	// Info makes one attempt to read sections of INFO from the server of key. It leaves out those that the server refuses.
+	Info(ctx context.Context, key string, sections ...string) (string, error)
 	// Primaries returns the servers that may have keys, for a scan. A dead primary without slots may be among them.
 	Primaries(ctx context.Context) ([]Node, error)
 

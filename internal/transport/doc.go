@@ -63,7 +63,7 @@
 //	transport.go, server.go        the state of a client and of one server
 //	batch.go, outcome.go           a batch, and the result of one of its commands
 //	command.go                     the proof that a command hasn't run
-//	query.go, node.go              plain commands as values; scans
+//	query.go, node.go, info.go     plain commands as values; scans; INFO
 //	timeout.go, inline.go          the context of an attempt; commands on the caller's goroutine
 //	stall.go                       keeping TLS connections through a stall
 //	socket.go                      handing a dialed connection to its subscriber

@@ -116,9 +116,9 @@ func (t *Transport) sendToNode(ctx context.Context, s *server, key string, cmds 
 	t.sendBatch(ctx, s, key, &batch{class: readOnly, isUrgent: true, needsNode: true, canceled: ctx.Done(), cmds: cmds})
 }
 
-// sendAside is sendToNode for a query that no grant waits for.
-func (t *Transport) sendAside(ctx context.Context, s *server, cmd redis.Cmder) {
-	t.sendBatch(ctx, s, "", &batch{class: readOnly, isUrgent: true, isAside: true, needsNode: true, canceled: ctx.Done(), cmds: []redis.Cmder{cmd}})
+// sendAside is sendToNode for queries whose replies are no progress of the calls.
+func (t *Transport) sendAside(ctx context.Context, s *server, cmds ...redis.Cmder) {
+	t.sendBatch(ctx, s, "", &batch{class: readOnly, isUrgent: true, isAside: true, needsNode: true, canceled: ctx.Done(), cmds: cmds})
 }
 
 // clusterWitnesses asks a node when it last heard from the other primaries.

@@ -108,11 +108,12 @@ func TestResponseIsStoredAfterAnOutage(t *testing.T) {
 	})
 }
 
-func TestHolderThatLostItsLockStoresNothing(t *testing.T) {
+func TestFunctionThatReturnsAfterItsHoldHasEndedStoresNothing(t *testing.T) {
 	play(t, func(s scene) {
 		a, b := s.client("a"), s.client("b")
-		result, err := a.Idempotent(s.Ctx, "job", time.Hour, func(context.Context) ([]byte, error) {
+		result, err := a.Idempotent(s.Ctx, "job", time.Hour, func(ctx context.Context) ([]byte, error) {
 			_, err := b.Lock("job").ForceUnlock(s.Ctx)
+			<-ctx.Done()
 			return []byte("stale"), err
 		})
 		require.ErrorIs(s, err, holdfast.ErrLost)

@@ -148,17 +148,59 @@ func TestResultOfWorkIsReturnedIfRedisDoesNotReplyToItsStoring(t *testing.T) {
 				cutOff(s, process{c})
 				return nil, nil
 			}))
-			time.Sleep(2 * lease)
+			time.Sleep(2 * time.Hour) // longer than the result is kept
 			s.Link(c).Refuse(false)
 			time.Sleep(lease)
 		}
 		require.Len(s, s.logged(notStored), 3)
 	})
-	playWithDefaultLog(t, "the lease expires", 1, func(s scene) {
-		charge(s)
+	playWithDefaultLog(t, "Redis returns after the lease", 1, func(s scene) {
+		c := charge(s)
+		time.Sleep(3 * lease)
+		require.Empty(s, c.Holds())
+		s.Link(c).Refuse(false)
+		time.Sleep(lease / 2)
+		require.Equal(s, holdfast.Result{Value: []byte("first"), Replayed: true}, duplicate(s))
+		require.Empty(s, s.logged(notStored))
+	})
+	playWithDefaultLog(t, "a duplicate has run meanwhile", 1, func(s scene) {
+		c := charge(s)
 		require.Equal(s, holdfast.Result{Value: []byte("second")}, duplicate(s))
-		time.Sleep(2 * commandTimeout)
+		s.Link(c).Refuse(false)
+		time.Sleep(lease)
+		require.Len(s, s.logged("has run twice"), 1)
+		require.Equal(s, "second", string(duplicate(s).Value))
+	})
+	playWithDefaultLog(t, "a duplicate is running", 1, func(s scene) {
+		c := charge(s)
+		result := must(s.Connect().Idempotent(s.Ctx, "payment", time.Hour, func(context.Context) ([]byte, error) {
+			s.Link(c).Refuse(false)
+			time.Sleep(lease)
+			return []byte("second"), nil
+		}, holdfast.Wait(time.Minute)))
+		time.Sleep(lease)
+		require.Equal(s, holdfast.Result{Value: []byte("second")}, result)
+		require.Equal(s, "second", string(duplicate(s).Value), "a caller and its retry get the same result")
+		require.Len(s, s.logged("has run twice"), 1)
+	})
+	playWithDefaultLog(t, "too many results are waiting", 1, func(s scene) {
+		c, size := s.Connect(), 24<<20 // two of them fit
+		var running, returned sync.WaitGroup
+		running.Add(3)
+		for i := range 3 {
+			returned.Go(func() {
+				must(c.Idempotent(s.Ctx, fmt.Sprint(i), time.Hour, func(context.Context) ([]byte, error) {
+					running.Done()
+					running.Wait()
+					cutOff(s, process{c})
+					return make([]byte, size), nil
+				}))
+			})
+		}
+		returned.Wait()
+		time.Sleep(2 * lease)
 		require.Len(s, s.logged(notStored), 1)
+		require.Len(s, s.logged("exceed 64 MiB"), 1)
 	})
 	playWithDefaultLog(t, "the client is closed", 1, func(s scene) {
 		require.ErrorIs(s, charge(s).Shutdown(s.Ctx), holdfast.ErrUncertain)
@@ -175,7 +217,10 @@ func TestIdempotentFailsIfItsResultIsRefusedOrItsHoldHasEnded(t *testing.T) {
 				holdfast.ErrDenied: func() {
 					proxy.Add(faultproxy.Rule{Match: s.sending("store.lua"), Do: faultproxy.Refusal("NOPERM no permissions")})
 				},
-				holdfast.ErrLost:   func() { s.Servers[0].DB().Del("payment") },
+				holdfast.ErrLost: func() {
+					s.Servers[0].DB().Del("payment")
+					must(s.Connect().Lock("payment").TryLock(s.Ctx, holdfast.Lease(lease)))
+				},
 				holdfast.ErrClosed: func() { require.NoError(s, c.Close()) },
 			}
 			result, err := c.Idempotent(s.Ctx, "payment", time.Hour, func(context.Context) ([]byte, error) {
@@ -186,6 +231,19 @@ func TestIdempotentFailsIfItsResultIsRefusedOrItsHoldHasEnded(t *testing.T) {
 			require.Equal(s, "first", string(result.Value))
 		})
 	}
+}
+
+func TestCallThatFindsADifferentResultReturnsIt(t *testing.T) {
+	playWithDefaultLog(t, "after a lost lock", 1, func(s scene) {
+		result, err := s.Connect().Idempotent(s.Ctx, "payment", time.Hour, func(context.Context) ([]byte, error) {
+			s.Servers[0].DB().Del("payment")
+			must(s.Connect().Idempotent(s.Ctx, "payment", time.Hour, func(context.Context) ([]byte, error) { return []byte("second"), nil }))
+			return []byte("first"), nil
+		})
+		require.NoError(s, err)
+		require.Equal(s, holdfast.Result{Value: []byte("second"), Replayed: true}, result)
+		require.Len(s, s.logged("has run twice"), 1)
+	})
 }
 
 func TestIdempotentReportsTheLossThatHasCanceledItsFunction(t *testing.T) {
