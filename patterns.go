@@ -120,7 +120,7 @@ func Ensure[T any](ctx context.Context, c *Client, name string,
 }
 
 func init() {
-	result.ServicesOf = func(client any) *core.Services { return client.(*Client).services }
+	core.ServicesOf = func(client any) *core.Services { return client.(*Client).services }
 }
 
 // Result is what [Client.Idempotent] returns.

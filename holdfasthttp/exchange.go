@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/result"
 )
@@ -160,7 +161,7 @@ func (x *exchange) checkSharedName(ctx context.Context) error {
 
 // peek returns the status of a name, and its response if one is stored.
 func (x *exchange) peek(ctx context.Context, name string) (status result.Status, stored response, err error) {
-	if status, err = result.Peek(ctx, result.ServicesOf(x.client), name); err == nil && status.IsStored {
+	if status, err = result.Peek(ctx, core.ServicesOf(x.client), name); err == nil && status.IsStored {
 		stored, err = decodeResponse(status.Value)
 	}
 	return status, stored, err

@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/result"
 	"github.com/holdfast-go/holdfast/internal/slip"
 )
 
@@ -101,7 +100,7 @@ func Idempotency(client *holdfast.Client, cfg IdempotencyConfig) (Middleware, er
 	case cfg.MaxRequestBytes < 0 || cfg.MaxResponseBytes < 0:
 		return nil, errs.Invalid("Idempotency: MaxRequestBytes and MaxResponseBytes must not be negative")
 	}
-	result.ServicesOf(client).Setup.CheckUnitTo(cfg.Log, core.KeepTime, cfg.Keep)
+	core.ServicesOf(client).Setup.CheckUnitTo(cfg.Log, core.KeepTime, cfg.Keep)
 	shared := idempotency{
 		client: client, cfg: cfg, mayRepeat: cfg.Retryable != nil && cfg.Retryable(http.StatusInternalServerError),
 		failures: &failureLog{log: cfg.Log}, unknowns: &nameLimit{}, storedFailure: &sync.Once{},

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/result"
 )
 
@@ -44,7 +45,7 @@ func (x *exchange) markerFor(name string) *result.Marker {
 
 // unknownLogger returns a function that logs that the outcome of this request is unknown. It keeps nothing of the request but its context.
 func (x *exchange) unknownLogger(name string) func(cause error) {
-	log, unknowns, svc := x.failures.logger(), x.unknowns, result.ServicesOf(x.client)
+	log, unknowns, svc := x.failures.logger(), x.unknowns, core.ServicesOf(x.client)
 	ctx, request := context.WithoutCancel(x.r.Context()), append(x.logAttrs(), "idempotency_key", strings.Clone(x.key))
 	return func(cause error) {
 		if unknowns.admit(name) {

@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/result"
 	"github.com/holdfast-go/holdfast/internal/slip"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/rquota"
@@ -122,7 +121,7 @@ func RateLimit(client *holdfast.Client, cfg RateLimitConfig) (Middleware, error)
 	case !policyName.MatchString(cfg.Name):
 		return nil, errs.Invalid("RateLimit: Name %s must have 1 to 64 letters, digits or any of -_.", errs.Quote(cfg.Name))
 	}
-	result.ServicesOf(client).Setup.CheckUnitTo(cfg.Log, core.LimiterInterval, cfg.Per)
+	core.ServicesOf(client).Setup.CheckUnitTo(cfg.Log, core.LimiterInterval, cfg.Per)
 	l := &rateLimit{
 		cfg:      cfg,
 		failures: failureLog{log: cfg.Log},

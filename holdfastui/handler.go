@@ -7,17 +7,16 @@ import (
 	"context"
 	"embed"
 	"errors"
-	"fmt"
 	"html/template"
 	"net/http"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
-	"unicode/utf8"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/inspect"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 //go:embed page.html page.css page.js
@@ -25,7 +24,7 @@ var files embed.FS
 
 var pages = template.Must(template.New("").Funcs(template.FuncMap{
 	"text": text, "age": age, "number": number, "count": count, "shortName": shortName, "linkName": linkName, "deadlockLines": deadlockLines,
-	"due": due, "kindOf": kindOf, "stalledAfter": func() time.Duration { return inspect.StalledAfter },
+	"rowKey": rowKey, "cycleKey": cycleKey, "splitAges": splitAges, "due": due, "kindOf": kindOf, "stalledAfter": func() time.Duration { return inspect.StalledAfter },
 }).ParseFS(files, "page.html"))
 
 // policy lets the page load only its own style and script.
@@ -39,14 +38,17 @@ const policy = "default-src 'none'; style-src 'self'; script-src 'self'; connect
 // The handler has no login. Mount it behind your own authentication, at any path. It shows lock names, labels, file
 // names, the server's address and the prefixes of other clients, so don't show it to one tenant of a shared Redis.
 //
-// A plain word in the page's filter matches any part of a name, and a filter with *, ? or [ is a Redis glob pattern. The
-// name itself always matches. In the table of names, "Queued clients" counts clients, and "Waiting" counts the calls that
-// are known to wait.
+// A filter matches any part of a name, also as the page shows that name. A filter with * must match the whole name, and * stands
+// for any text. In the table of names, "Queued clients" counts clients, and "Waiting" counts the calls that are known to wait.
 //
-// While a browser shows the page, the handler scans for locks for at most a tenth of the time, for each filter in use.
-// But it repeats a scan that an outage has spoiled at the next update, and then scans for up to a third of the time.
+// While a browser shows the page, the handler scans for names for at most a tenth of the time, for each filter in use, and once
+// more for the jobs that the filters exclude. But it repeats a scan that an outage has spoiled at the next update, and then scans
+// for up to a third of the time. A scan supplies the names, their order and the totals. Each update reads the rows that it shows
+// in one batch, which browsers with the same filter and page share in the same way.
+//
 // A scan stops after 3 s or 20,000 names, and a second scan with the same limits then looks only for jobs. The page
-// says if either has stopped early. It still shows up to 20 names for which the reports suggest a problem.
+// says if either has stopped early. It still shows up to 20 names for which the reports suggest a problem. If a cluster goes on
+// without some of its nodes, so does the page.
 func Handler(client *holdfast.Client) http.Handler {
 	return &handler{client: client, location: sync.OnceValue(client.Location), maxScanTime: maxScanTime, maxNames: maxNames}
 }
@@ -58,6 +60,8 @@ type handler struct {
 	maxNames    int
 
 	scans    cache[*scan] // by pattern
+	jobs     cache[*scan]
+	lists    cache[*list] // by page and filter
 	prefixes cache[prefixSearch]
 }
 
@@ -66,6 +70,7 @@ type page struct {
 	Location holdfast.Location
 	Filter   string
 	Err      error
+	Missing  missing
 	Hint     *hint
 	Waits    holdfast.Waits // for the page of a lock, only what concerns it
 	Summary  *summary
@@ -76,6 +81,22 @@ type page struct {
 
 // IsBrowsing reports whether the reader has filtered or turned the page, and so wants the table first.
 func (p page) IsBrowsing() bool { return p.List != nil && (p.Filter != "" || p.List.Page > 1) }
+
+// IsPartial reports whether the table may lack names.
+func (p page) IsPartial() bool {
+	return p.List.Incomplete || p.Missing.Err != nil || len(p.Missing.nodes) > 0
+}
+
+// AsOf returns when the oldest part of the page was read, by the server's clock. It is zero if nothing was.
+func (p page) AsOf() time.Time {
+	switch {
+	case p.List == nil || p.List.ReadAt.IsZero():
+		return p.Waits.At
+	case p.Waits.At.IsZero():
+		return p.List.ReadAt
+	}
+	return task.Earlier(p.Waits.At, p.List.ReadAt)
+}
 
 // ServeHTTP implements http.Handler.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -110,12 +131,19 @@ func serveAsset(w http.ResponseWriter, r *http.Request, name string) {
 
 func (h *handler) overview(ctx context.Context, filter string, pageNumber int) page {
 	p := page{Filter: strings.TrimSpace(filter)}
-	p.Waits, p.Err = h.client.Waits(ctx)
-	if p.Err != nil {
+	all, err := h.client.Waits(ctx)
+	if err != nil && !p.Missing.add(err) {
+		return page{Filter: p.Filter, Err: err}
+	}
+	p.Waits, p.List = h.withFullNames(ctx, all), h.list(ctx, p.Filter, pageNumber, all)
+	if err != nil && p.List.Total == 0 && p.List.missing.Err != nil { // no node works
+		return page{Filter: p.Filter, Err: err}
+	}
+	p.Missing = p.List.missing
+	p.Missing.Waits = p.Missing.add(err)
+	if len(p.Missing.nodes) > 0 { // the search for prefixes would only wait for them
 		return p
 	}
-	p.Waits = h.withFullNames(ctx, p.Waits)
-	p.List = h.list(ctx, p.Filter, pageNumber, p.Waits)
 	if p.List.Total == 0 {
 		p.Hint = h.hint(ctx, p.Filter)
 	} else if len(p.Waits.Waits)+len(p.Waits.Holds) == 0 { // the names may be those of clients with a longer prefix
@@ -130,9 +158,13 @@ func (h *handler) lockPage(ctx context.Context, name string) page {
 		return page{Err: err}
 	}
 	p := page{Lock: new(newRow(&info)), Waits: h.withFullNames(ctx, holdfast.Waits{At: info.At, Waits: info.SlowWaits, Deadlocks: info.Deadlocks})}
-	if isUnused(info) {
+	switch {
+	case info.ReportsErr != nil:
+		p.Missing.Waits = true
+		p.Missing.add(info.ReportsErr)
+	case isUnused(info):
 		p.Hint = h.hint(ctx, name)
-	} else if info.AgeUnknown() {
+	case info.AgeUnknown():
 		p.Hint = h.hint(ctx, "")
 	}
 	return p
@@ -149,58 +181,6 @@ func (h *handler) render(w http.ResponseWriter, p page) {
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(statusOf(p.Err))
 	_, _ = html.WriteTo(w) // the browser has gone away
-}
-
-// text escapes what isn't printable, such as characters that reverse the direction of text, and the spaces that a browser
-// would hide. Templates escape HTML.
-func text(s string) string {
-	var b []byte
-	for i, r := range s {
-		switch {
-		case r == utf8.RuneError && !strings.HasPrefix(s[i:], "\uFFFD"):
-			b = fmt.Appendf(b, `\x%02x`, s[i])
-		case r == ' ' && (i == 0 || i == len(s)-1 || s[i-1] == ' '):
-			b = append(b, `\x20`...)
-		case strconv.IsPrint(r):
-			b = utf8.AppendRune(b, r)
-		default:
-			b = append(b, strings.Trim(strconv.QuoteRune(r), "'")...)
-		}
-	}
-	return string(b)
-}
-
-// age formats an age or a remaining lease.
-func age(d time.Duration) string {
-	if d < 0 {
-		return "never"
-	}
-	return d.Round(time.Second).String()
-}
-
-// due formats a due time and its distance from now. A line cannot break inside the distance.
-func due(t, now time.Time) string {
-	at := t.UTC().Format(time.DateTime)
-	if t.After(now) {
-		return fmt.Sprintf("%s UTC (in\u00a0%s)", at, age(t.Sub(now)))
-	}
-	return fmt.Sprintf("%s UTC (%s\u00a0ago)", at, age(now.Sub(t)))
-}
-
-// number formats n, which isn't negative, with thousands separators.
-func number(n int) string {
-	if n < 1000 {
-		return strconv.Itoa(n)
-	}
-	return fmt.Sprintf("%s,%03d", number(n/1000), n%1000)
-}
-
-// count formats a number of things, such as "1 call" or "2,000 names".
-func count(n int, thing string) string {
-	if n != 1 {
-		thing += "s"
-	}
-	return number(n) + " " + thing
 }
 
 func statusOf(err error) int {

@@ -33,7 +33,11 @@ func TestBrokenJobsComeFirst(t *testing.T) {
 		require.Contains(t, page, "job-retried</a>: failing since 2001-09-09 01:46:40 UTC")
 		require.Regexp(t, `job-late</a> +<span class="tag broken">overdue`, page)
 	}
-	page := get(h, "/?lock=job-fine")
+	page := get(h, "/?pattern=a-lock")
+	require.Equal(t, []string{"job-a-lock"}, listed(page))
+	require.Contains(t, page, "job-late</a>: overdue since", "a filter hides no box")
+	require.Regexp(t, `job-fine</a> </td><td>job</td>`, get(h, "/"))
+	page = get(h, "/?lock=job-fine")
 	require.Regexp(t, `Last success<dd>2001-.*ago\)\s+<dt>Next due<dd>2255-.*\(in`, page)
 	require.NotContains(t, page, "broken")
 }

@@ -3,7 +3,7 @@ package holdfastui
 import (
 	"cmp"
 	"context"
-	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -11,189 +11,164 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/inspect"
+	"github.com/holdfast-go/holdfast/internal/core"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 const (
 	pageSize = 100
-	// maxSuspects is how many names one request inspects in addition to the scan.
+	// maxSuspects is how many names from the reports, and how many with a problem in the scan, are read again for a page.
 	maxSuspects = 20
-	// staleAfter is the age from which a scan may miss a new problem, or show a problem that has ended.
-	staleAfter = 2 * time.Second
 )
 
-// status orders names by how much attention they need.
-type status int
-
-const (
-	statusIdle status = iota
-	statusHeld
-	statusWaitedFor
-	statusMayBeStuck // it has waiters, and its holds have no known age
-	statusBrokenJob  // it is failing or overdue
-	statusPossibleDeadlock
-	statusStuck
-	statusDeadlocked
-)
-
-// row is a name with its status.
-type row struct {
-	*holdfast.Info
-	status status
-}
-
-func newRow(i *holdfast.Info) row {
-	switch {
-	case i.IsDeadlocked():
-		return row{i, statusDeadlocked}
-	case i.IsStalled(inspect.StalledAfter):
-		return row{i, statusStuck}
-	case len(i.Deadlocks) > 0:
-		return row{i, statusPossibleDeadlock}
-	case isBrokenJob(i):
-		return row{i, statusBrokenJob}
-	case i.MayBeStalled(inspect.StalledAfter) && (i.Job == nil || isWaitedFor(i)):
-		return row{i, statusMayBeStuck}
-	case isWaitedFor(i):
-		return row{i, statusWaitedFor}
-	case i.Held():
-		return row{i, statusHeld}
-	}
-	return row{i, statusIdle}
-}
-
-// isWaitedFor reports whether a call waits for the name. The standbys of a job don't count.
-func isWaitedFor(i *holdfast.Info) bool {
-	if i.Job != nil {
-		return slices.ContainsFunc(i.SlowWaits, func(w holdfast.SlowWait) bool { return !w.Expected })
-	}
-	return i.Waiting() > 0
-}
-
-func isBrokenJob(i *holdfast.Info) bool {
-	return i.Job != nil && (!i.Job.FailingSince.IsZero() || !i.Job.OverdueSince.IsZero())
-}
-
-// Details omits the status of a job, which the page lays out itself.
-func (r row) Details() []string {
-	primitive := *r.Info
-	primitive.Job = nil
-	return primitive.Details()
-}
-
-// HasSeveralProcesses reports whether more than one process has reported a hold. A re-entry is a second hold of the
-// same process.
-func (r row) HasSeveralProcesses() bool {
-	return slices.ContainsFunc(r.LongHolds, func(h inspect.LongHold) bool { return h.Client != r.LongHolds[0].Client })
-}
-
-// Problem returns the text of the tag for a problem with the name's holders, or "". A job has its own tags.
-func (r row) Problem() string {
-	switch r.status {
-	case statusDeadlocked:
-		return "deadlock"
-	case statusStuck:
-		return "stuck"
-	case statusPossibleDeadlock:
-		return "possible deadlock"
-	}
-	return ""
-}
-
-// list is one page of the table of names, with the totals of all pages.
+// list is one page of the table of names, with the totals of all pages. It is shared, and never changes.
 type list struct {
 	Rows       []row
 	Stuck      []row          // of all pages, and also names that the filter excludes
-	BrokenJobs []row          // of all pages
+	BrokenJobs []row          // likewise
 	Oldest     *holdfast.Info // the name with the oldest hold, other than that of a leader or a job; nil if no age is known
 	Incomplete bool
 	LacksJobs  bool
-	Err        error
-	Age        time.Duration // of the scan, if it is stale
+	CountedAt  time.Time // when the scan began, by this process's clock
+	ReadAt     time.Time // of the rows, by the server's clock; zero if there are none
+	missing    missing
 
 	Total, Deadlocked, StuckCount, Held, WaitedFor, UnknownAges int
 	Page, Pages                                                 int
 }
 
-// list returns the given page of the names that match filter, the problems first.
+// list returns the given page of the names that match filter, the problems first. A scan supplies the names, their order and the
+// totals. It can be half a minute old, so whatever the page shows of a name is read again.
 func (h *handler) list(ctx context.Context, filter string, page int, all holdfast.Waits) *list {
-	s := h.scanFor(ctx, filter)
-	l := &list{Incomplete: s.Incomplete, LacksJobs: s.LacksJobs, Err: s.Err}
-	if age := time.Since(s.Began); age > staleAfter {
-		l.Age = age
+	readings := readingsOf(filter)
+	names, jobs := h.scanFor(ctx, readings), &scan{}
+	if filter != "" {
+		jobs = h.scanJobs(ctx)
 	}
-	byKey := make(map[string]row, len(s.Locks))
+	page = min(max(page, 1), len(names.Locks)/pageSize+2) // suspects may add a page
+	return h.lists.get(fmt.Sprint(page, " ", filter), func() (*list, bool) {
+		l := &list{Incomplete: names.Incomplete, LacksJobs: names.LacksJobs || jobs.LacksJobs, CountedAt: names.Began, Page: page}
+		l.missing.add(names.Err)
+		t := table{reader: inspect.Reader{Services: core.ServicesOf(h.client)}, list: l, byKey: make(map[string]entry)}
+		t.add(jobs, entry{})
+		t.add(names, entry{isListed: true})
+		t.fill(context.WithoutCancel(ctx), readings, all)
+		return l, l.missing.Err != nil || len(l.missing.nodes) > 0
+	})
+}
+
+// table builds a list.
+type table struct {
+	*list
+	reader inspect.Reader
+	byKey  map[string]entry
+}
+
+type entry struct {
+	row
+	isListed bool // it matches the filter
+	isReread bool
+}
+
+func (t table) add(s *scan, e entry) {
 	for i := range s.Locks {
-		byKey[s.Locks[i].Key] = newRow(&s.Locks[i])
+		e.row = newRow(&s.Locks[i])
+		t.byKey[e.Key] = e
 	}
-	if l.Incomplete || l.Age > 0 || filter != "" {
-		h.addSuspects(ctx, l, byKey, filter, all)
+}
+
+func (t table) fill(ctx context.Context, readings []reading, all holdfast.Waits) {
+	t.reread(ctx, readings, suspects(all, t.sorted()))
+	var listed []string
+	for _, e := range t.sorted() {
+		t.noteProblem(e.row)
+		if e.isListed {
+			t.count(e.row)
+			listed = append(listed, e.Key)
+		}
 	}
-	rows := slices.SortedFunc(maps.Values(byKey), func(a, b row) int {
+	t.Pages = max((len(listed)+pageSize-1)/pageSize, 1)
+	t.Page = min(t.Page, t.Pages)
+	shown := listed[(t.Page-1)*pageSize : min(t.Page*pageSize, len(listed))]
+	t.reread(ctx, readings, shown)
+	for _, key := range shown {
+		if e, isInUse := t.byKey[key]; isInUse {
+			t.Rows = append(t.Rows, e.row)
+		}
+	}
+}
+
+func (t table) sorted() []entry {
+	return slices.SortedFunc(maps.Values(t.byKey), func(a, b entry) int {
 		return cmp.Or(cmp.Compare(b.status, a.status), strings.Compare(a.Name, b.Name))
 	})
-	for _, r := range rows {
-		l.count(r)
-	}
-	l.Pages = max((len(rows)+pageSize-1)/pageSize, 1)
-	l.Page = min(max(page, 1), l.Pages)
-	l.Rows = rows[(l.Page-1)*pageSize : min(l.Page*pageSize, len(rows))]
-	return l
 }
 
-// addSuspects inspects the names that may have a problem, so that the page doesn't depend on the scan for them.
-func (h *handler) addSuspects(ctx context.Context, l *list, byKey map[string]row, filter string, all holdfast.Waits) {
-	for _, name := range suspects(all, byKey) {
-		if abbreviation.MatchString(name) { // the scan lacks it, and a search for each would delay the page without a bound
-			continue
-		}
-		info, err := h.find(ctx, name)
-		if errors.Is(err, errNotFound) {
-			continue
-		} else if err != nil {
-			l.Err = cmp.Or(l.Err, err)
-			return
-		}
-		_, isListed := byKey[info.Key]
-		switch r := newRow(&info); {
-		case isUnused(info):
-			delete(byKey, info.Key)
-		case isListed || strings.Contains(info.Name, filter):
-			byKey[info.Key] = r
-		case r.status == statusStuck:
-			l.Stuck = append(l.Stuck, r)
+// reread gives the keys their current state, and removes those that are unused or can't be read.
+func (t table) reread(ctx context.Context, readings []reading, keys []string) {
+	keys = slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return t.byKey[key].isReread })
+	if len(keys) == 0 {
+		return
+	}
+	for _, key := range keys {
+		delete(t.byKey, key)
+	}
+	for info, err := range t.reader.Keys(ctx, keys) {
+		t.missing.add(err)
+		if err == nil && !isUnused(info) && !isIdleToken(info) && (info.Kind != holdfast.KindUnknown || info.Job != nil) {
+			isListed := slices.ContainsFunc(readings, func(r reading) bool { return r.matches(info.Name) })
+			t.byKey[info.Key], t.ReadAt = entry{newRow(&info), isListed, true}, task.Later(t.ReadAt, info.At)
 		}
 	}
 }
 
-// suspects returns the names that are in a cycle, are waited for behind an old hold, or had a problem in the scan.
-func suspects(all holdfast.Waits, scanned map[string]row) (names []string) {
-	add := func(name string) {
-		if len(names) < maxSuspects && !slices.Contains(names, name) {
-			names = append(names, name)
+// suspects returns the keys that are in a cycle, are waited for behind an old hold, or had a problem in the scan. The page
+// doesn't depend on the scan for them.
+func suspects(all holdfast.Waits, scanned []entry) (keys []string) {
+	most := maxSuspects
+	add := func(key string) {
+		if len(keys) < most && !slices.Contains(keys, key) {
+			keys = append(keys, key)
+		}
+	}
+	addReported := func(key string) {
+		if !abbreviation.MatchString(key) { // a search for each would delay the page without a bound
+			add(key)
 		}
 	}
 	for _, d := range all.Deadlocks {
 		for _, w := range d.Steps {
-			add(w.Name)
+			addReported(w.Key)
 		}
 	}
 	isOld := func(c inspect.Call) bool { return !c.Expected && c.Age > inspect.StalledAfter }
 	for _, w := range all.Waits {
 		if len(w.BlockedBy) > 0 && isOld(w.BlockedBy[0].Call) {
-			add(w.Name)
+			addReported(w.Key)
 		}
 	}
 	for _, w := range all.Waits { // after those, because a long queue may be moving
 		if isOld(w.Call) {
-			add(w.Name)
+			addReported(w.Key)
 		}
 	}
-	for _, r := range scanned {
-		if r.status >= statusBrokenJob {
-			add(r.Name)
+	most += maxSuspects
+	for _, e := range scanned {
+		if e.status >= statusBrokenJob {
+			add(e.Key)
 		}
 	}
-	return names
+	return keys
+}
+
+// noteProblem adds r to the boxes above the table.
+func (l *list) noteProblem(r row) {
+	if r.status == statusStuck {
+		l.Stuck = append(l.Stuck, r)
+	}
+	if isBrokenJob(r.Info) {
+		l.BrokenJobs = append(l.BrokenJobs, r)
+	}
 }
 
 // count adds r to the totals.
@@ -204,13 +179,9 @@ func (l *list) count(r row) {
 		l.Deadlocked++
 	case statusStuck:
 		l.StuckCount++
-		l.Stuck = append(l.Stuck, r)
 	}
 	if len(r.LongHolds) > 0 && !r.LongHolds[0].Expected && (l.Oldest == nil || r.Age() > l.Oldest.Age()) {
 		l.Oldest = r.Info
-	}
-	if isBrokenJob(r.Info) {
-		l.BrokenJobs = append(l.BrokenJobs, r)
 	}
 	if r.Held() {
 		l.Held++
@@ -222,6 +193,9 @@ func (l *list) count(r row) {
 		l.UnknownAges++
 	}
 }
+
+// Age returns how long ago the totals were counted.
+func (l *list) Age() time.Duration { return time.Since(l.CountedAt) }
 
 // Previous returns the number of the previous page, or 0.
 func (l *list) Previous() int { return l.Page - 1 }

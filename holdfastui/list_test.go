@@ -27,8 +27,11 @@ func slowMachineHandler(c *holdfast.Client) *handler {
 	return h
 }
 
+var agedPart = regexp.MustCompile(`<span>([^<]*)</span>`)
+
+// get returns a page without the elements around its ages.
 func get(h http.Handler, target string) string {
-	return request(h, http.MethodGet, target).Body.String()
+	return agedPart.ReplaceAllString(request(h, http.MethodGet, target).Body.String(), "$1")
 }
 
 // await blocks until a page matches pattern, and returns the match and its groups.
@@ -52,7 +55,7 @@ func lock(t *testing.T, c *holdfast.Client, name string) *holdfast.Hold {
 func listed(page string) (names []string) {
 	_, table, _ := strings.Cut(page, `<table id="locks">`)
 	table, _, _ = strings.Cut(table, "</table>")
-	for _, m := range regexp.MustCompile(`<tr><td><a [^>]*>([^<]*)`).FindAllStringSubmatch(table, -1) {
+	for _, m := range regexp.MustCompile(`<tr [^>]*><td><a [^>]*>([^<]*)`).FindAllStringSubmatch(table, -1) {
 		names = append(names, html.UnescapeString(m[1]))
 	}
 	return names
@@ -62,7 +65,7 @@ func listed(page string) (names []string) {
 func totals(page string) string {
 	_, list, _ := strings.Cut(page, `<ul id="totals">`)
 	list, _, _ = strings.Cut(list, "</ul>")
-	list, _, _ = strings.Cut(list, "The search began") // only on a slow machine
+	list, _, _ = strings.Cut(list, "Counted")
 	return strings.Join(strings.Fields(regexp.MustCompile(`<[^>]*>`).ReplaceAllString(list, "")), " ")
 }
 
@@ -98,13 +101,14 @@ func TestProblemsComeFirstHoweverManyNames(t *testing.T) {
 func TestFilterMatchesSubstringsAndPatterns(t *testing.T) {
 	t.Parallel()
 	c := connect(t, redistest.For(t).URL())
-	for _, name := range []string{"order:1001", "reorder", `a\b`, "cart4", "cart[42]"} {
+	for _, name := range []string{"order:1001", "reorder", `a\b`, "cart4", "cart[42]", "cart ", `cart\x20`, "why?", `"q"`, "\u202e\xff\n"} {
 		lock(t, c, name)
 	}
 	h := slowMachineHandler(c)
 	for filter, want := range map[string][]string{
-		"order": {"order:1001", "reorder"}, " 100 ": {"order:1001"}, "order*": {"order:1001"}, `\`: {`a\b`}, `"><b>`: nil,
-		"cart[42]": {"cart4", "cart[42]"},
+		"order": {"order:1001", "reorder"}, " 100 ": {"order:1001"}, "order*": {"order:1001"}, `a\b`: {`a\b`}, `"><b>`: nil,
+		"cart[42]": {"cart[42]"}, "?": {"why?"}, "c*[*": {"cart[42]"}, "*der": {"reorder"}, `cart\x20`: {`cart\x20`, `cart\x20`},
+		`\"q\"`: {`"q"`}, `\u202e\xff\n`: {`\u202e\xff\n`},
 	} {
 		page := get(h, "/?pattern="+url.QueryEscape(filter))
 		require.Equal(t, want, listed(page), filter)
@@ -228,7 +232,7 @@ func TestLongNamesKeepTheirEnds(t *testing.T) {
 	calls.Go(func() { _, _ = c.Lock(north.Name()).Lock(south.Context()) })
 	h := slowMachineHandler(c)
 	for _, target := range []string{"/", "/?lock=" + north.Name()} {
-		cycle := await(t, h, target, `<ol>(<li>.*waits at.*)</ol>`)[1]
+		cycle := await(t, h, target, `<ol>(<li .*waits at.*)</ol>`)[1]
 		require.Regexp(t, `nnorth&#34;`, cycle)
 		require.Regexp(t, `nsouth&#34;`, cycle)
 		require.NotContains(t, cycle, "bytes")
@@ -236,6 +240,20 @@ func TestLongNamesKeepTheirEnds(t *testing.T) {
 	shown := shortName(north.Name())
 	require.Equal(t, []string{shown}, listed(get(h, "/?pattern="+shown[strings.LastIndex(shown, "…")+len("…"):])))
 	require.NotEqual(t, shortName(long+"a"+long), shortName(long+"b"+long))
+}
+
+func TestAbbreviatedNameIsFound(t *testing.T) {
+	t.Parallel()
+	c := connect(t, redistest.For(t).URL())
+	h := slowMachineHandler(c)
+	for _, long := range []string{strings.Repeat("n", 200), strings.Repeat("€ ", 99), strings.Repeat("n\xff", 99)} {
+		name := long + "a" + long
+		lock(t, c, name)
+		lock(t, c, long+"b"+long)
+		require.Equal(t, []string{rowKey(name)}, listed(get(h, "/?pattern="+url.QueryEscape(rowKey(name)))))
+	}
+	name := strings.Repeat("n", 200) + "a" + strings.Repeat("n", 200)
+	require.Equal(t, []string{rowKey(name)}, listed(get(h, "/?pattern="+url.QueryEscape(abbreviate(name)))), "as a report has it")
 }
 
 func TestSilentRedisSpoilsAScan(t *testing.T) {

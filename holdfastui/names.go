@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"unicode/utf8"
 
 	"github.com/holdfast-go/holdfast"
 )
@@ -18,8 +19,31 @@ func shortName(name string) string {
 	if short == name {
 		return name
 	}
-	return strings.ToValidUTF8(name[:head], "") + "…" + short[len(short)-hashDigits:] + "…" + strings.ToValidUTF8(name[len(name)-tail:], "")
+	return name[:runeStart(name, head)] + "…" + short[len(short)-hashDigits:] + "…" + name[runeStart(name, len(name)-tail):]
 }
+
+// runeStart returns where the character at index i begins.
+func runeStart(s string, i int) int {
+	for back := range utf8.UTFMax {
+		if utf8.RuneStart(s[i-back]) {
+			return i - back
+		}
+	}
+	return i
+}
+
+// cycleKey identifies a deadlock across updates, whichever step comes first.
+func cycleKey(d holdfast.Deadlock) string {
+	var names []string
+	for _, w := range d.Steps {
+		names = append(names, rowKey(w.Name))
+	}
+	slices.Sort(names)
+	return strings.Join(names, " ")
+}
+
+// rowKey identifies the element of a name across updates; see page.js.
+func rowKey(name string) string { return text(shortName(name)) }
 
 // deadlockLines is Deadlock.Lines with the names as the page shows them.
 func deadlockLines(d holdfast.Deadlock) []string {

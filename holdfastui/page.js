@@ -1,14 +1,47 @@
 // Updates the content every two seconds. The server renders and escapes everything.
 const interval = 2000;
 
-// patch makes shown equal to fresh. It leaves the nodes alone that haven't changed, and so keeps a selection in them.
+// byKey returns the children of a node by what identifies them across updates: their kind, ID, data-key or target, and then their order.
+function byKey(parent) {
+  const children = new Map(), counts = new Map();
+  for (const node of parent.childNodes) {
+    const key = [node.nodeName, ...["id", "data-key", "href"].map((name) => node.getAttribute?.(name))].join("\n");
+    counts.set(key, (counts.get(key) ?? 0) + 1);
+    children.set(key + counts.get(key), node);
+  }
+  return children;
+}
+
+// patch makes shown equal to fresh. It leaves the text alone that hasn't changed, and so keeps a selection in it.
 function patch(shown, fresh) {
-  if (!shown.cloneNode().isEqualNode(fresh.cloneNode())) {
-    shown.replaceWith(fresh);
-  } else if (!shown.isEqualNode(fresh)) {
-    const old = [...shown.childNodes], next = [...fresh.childNodes];
-    next.forEach((node, i) => (i < old.length ? patch(old[i], node) : shown.append(node)));
-    old.slice(next.length).forEach((node) => node.remove());
+  if (shown.isEqualNode(fresh)) {
+    return;
+  }
+  shown.getAttributeNames().filter((name) => !fresh.hasAttribute(name)).forEach((name) => shown.removeAttribute(name));
+  fresh.getAttributeNames().forEach((name) => shown.setAttribute(name, fresh.getAttribute(name)));
+  const old = byKey(shown), next = [];
+  for (const [key, node] of byKey(fresh)) {
+    const kept = old.get(key);
+    if (kept instanceof Element) {
+      patch(kept, node);
+    }
+    next.push(kept?.isEqualNode(node) || kept instanceof Element ? kept : node);
+  }
+  const wanted = new Set(next);
+  old.forEach((node) => wanted.has(node) || node.remove());
+  arrange(shown, next);
+}
+
+// arrange makes nodes the children of parent, in their order. A node that is moved loses its selection, so the others move around that one.
+function arrange(parent, nodes) {
+  const selected = getSelection().anchorNode;
+  let cursor = parent.firstChild;
+  for (const node of nodes) {
+    if (node === cursor || node.contains(selected)) {
+      cursor = node.nextSibling;
+    } else {
+      parent.insertBefore(node, cursor);
+    }
   }
 }
 

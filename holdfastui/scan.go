@@ -4,12 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/inspect"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 const (
@@ -43,27 +42,42 @@ func (h *handler) scan(ctx context.Context, pattern string) *scan {
 	})
 }
 
-// scanFor returns a recent search for a filter. With ?, [ or \ a pattern may be meant as a part of a name, which takes a second search.
-func (h *handler) scanFor(ctx context.Context, filter string) *scan {
-	s := h.scan(ctx, patternOf(filter))
-	if !isGlob(filter) || !strings.ContainsAny(filter, `?[\`) {
-		return s
+// scanJobs returns a recent search for all jobs.
+func (h *handler) scanJobs(ctx context.Context) *scan {
+	return h.jobs.get("", func() (*scan, bool) {
+		s := &scan{Began: time.Now()}
+		s.LacksJobs = !h.collect(inspect.WithOnlyJobs(ctx), "*", s)
+		return s, s.isSpoiled
+	})
+}
+
+// scanFor returns a recent search for the readings of a filter.
+func (h *handler) scanFor(ctx context.Context, readings []reading) *scan {
+	all := &scan{Began: time.Now()}
+	for _, r := range readings {
+		s := h.scan(ctx, r.pattern())
+		for i := range s.Locks {
+			if r.hasHashOf(s.Locks[i].Name) {
+				all.Locks = append(all.Locks, s.Locks[i])
+			}
+		}
+		all.Incomplete, all.LacksJobs = all.Incomplete || s.Incomplete, all.LacksJobs || s.LacksJobs
+		all.Err, all.Began = cmp.Or(all.Err, s.Err), task.Earlier(all.Began, s.Began)
 	}
-	text := h.scan(ctx, "*"+literal(filter)+"*")
-	return &scan{
-		Locks: slices.Concat(s.Locks, text.Locks), Incomplete: s.Incomplete || text.Incomplete, LacksJobs: s.LacksJobs || text.LacksJobs,
-		Err: cmp.Or(s.Err, text.Err), Began: slices.MinFunc([]time.Time{s.Began, text.Began}, time.Time.Compare),
-	}
+	return all
 }
 
 // collect adds the names that match pattern to s, and reports whether it found all of them within its limits.
 func (h *handler) collect(ctx context.Context, pattern string, s *scan) bool {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.maxScanTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*h.maxScanTime)
 	defer cancel()
-	limit, repliedAt := len(s.Locks)+h.maxNames, time.Now()
+	limit, repliedAt, timeLeft := len(s.Locks)+h.maxNames, time.Now(), h.maxScanTime
 	onReply := func() {
-		s.isSpoiled = s.isSpoiled || time.Since(repliedAt) >= maxSilence
-		repliedAt = time.Now()
+		silence := time.Since(repliedAt)
+		s.isSpoiled, repliedAt = s.isSpoiled || silence >= maxSilence, time.Now()
+		if timeLeft -= min(silence, maxSilence); timeLeft <= 0 { // a node that hangs must leave time for the others
+			cancel()
+		}
 	}
 	for info, err := range h.client.Locks(inspect.WithProgress(ctx, func(inspect.Progress) { onReply() }), pattern) {
 		onReply() // or the end of ctx
@@ -71,28 +85,15 @@ func (h *handler) collect(ctx context.Context, pattern string, s *scan) bool {
 		if ctx.Err() != nil || len(s.Locks) == limit {
 			return false
 		}
-		isFreeToken := info.Kind == holdfast.KindFencedLock && !info.Held() && info.Waiting() == 0 && info.Job == nil
 		s.Err = cmp.Or(s.Err, err)
-		if err == nil && !isFreeToken {
+		if err == nil && !isIdleToken(info) {
 			s.Locks = append(s.Locks, info)
 		}
 	}
 	return true
 }
 
-// isGlob reports whether a filter is a pattern. Any other filter matches as a substring.
-func isGlob(filter string) bool { return strings.ContainsAny(filter, "*?[") }
-
-// patternOf returns the glob pattern for a filter.
-func patternOf(filter string) string {
-	switch {
-	case filter == "":
-		return "*"
-	case isGlob(filter):
-		return filter
-	}
-	return "*" + literal(filter) + "*"
+// isIdleToken reports whether all that exists of a name is the token of a fenced lock.
+func isIdleToken(i holdfast.Info) bool {
+	return i.Kind == holdfast.KindFencedLock && !i.Held() && i.Waiting() == 0 && i.Job == nil
 }
-
-// literal returns a pattern that matches only its argument.
-var literal = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`, `]`, `\]`).Replace

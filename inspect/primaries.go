@@ -28,6 +28,7 @@ func eachPrimary(ctx context.Context, s *core.Services, nodes []script.Node, sca
 		return found
 	}
 	var unavailable error
+	var down []string
 	for i, node := range nodes {
 		if !node.MayOwnSlots() && coverage() == script.AllSlots {
 			return nil
@@ -35,15 +36,17 @@ func eachPrimary(ctx context.Context, s *core.Services, nodes []script.Node, sca
 		switch err := scan(node); {
 		case err == nil:
 			scanned = append(scanned, node)
-		case !errors.Is(err, errs.ErrUnavailable) || ctx.Err() != nil || i+1-len(scanned) == maxUnavailable,
-			strings.Contains(err.Error(), "CLUSTERDOWN"): // the other nodes would say the same
+		case !mayBeOneNode(err) || ctx.Err() != nil || i+1-len(scanned) == maxUnavailable:
 			return err
 		default:
-			unavailable = cmp.Or(unavailable, err)
+			unavailable, down = cmp.Or(unavailable, err), append(down, node.Addr())
 		}
 	}
 	if !s.Runner.IsCluster {
 		return unavailable
+	}
+	if unavailable != nil {
+		unavailable = &errs.NodeError{Addrs: down, Err: unavailable}
 	}
 	switch coverage() {
 	case script.AllSlots:
@@ -53,6 +56,19 @@ func eachPrimary(ctx context.Context, s *core.Services, nodes []script.Node, sca
 	default:
 		return unavailable
 	}
+}
+
+// mayBeOneNode reports whether the other nodes of a cluster may work despite err.
+func mayBeOneNode(err error) bool {
+	return errors.Is(err, errs.ErrUnavailable) && !strings.Contains(err.Error(), "CLUSTERDOWN")
+}
+
+// atNodeOf returns err as an *errs.NodeError if it may concern only the cluster node of key.
+func atNodeOf(s *core.Services, key string, err error) error {
+	if addr := s.Runner.Server(key).NodeAddr(); addr != "" && mayBeOneNode(err) {
+		return &errs.NodeError{Addrs: []string{addr}, Err: err}
+	}
+	return err
 }
 
 var errOwnerIsLost = fmt.Errorf("%w: some slots belong to a failed primary that has no address; see CLUSTER NODES", errs.ErrUnavailable)

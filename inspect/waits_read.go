@@ -32,7 +32,7 @@ func (r Reader) ReadWaits(ctx context.Context) (Waits, error) {
 		return Waits{}, r.Services.InvalidKey(ctx, ReportsName, key, "")
 	}
 	if reply.Err != nil {
-		return Waits{}, fmt.Errorf("holdfast: read the reports of slow waits: %w", reply.Err)
+		return Waits{}, fmt.Errorf("holdfast: read the reports of slow waits: %w", atNodeOf(r.Services, key, reply.Err))
 	}
 	return newWaits(report.Parse(reply)), nil
 }

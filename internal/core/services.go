@@ -158,3 +158,6 @@ func (s *Services) CanceledError(ctx context.Context, op, name string, last erro
 func ErrNilContext(op, name string) error {
 	return errs.Invalid("%s %s: the context is nil: pass context.Background()", op, errs.Quote(name))
 }
+
+// ServicesOf returns the services of a *holdfast.Client. Package holdfast sets it, so that the packages above it need no public method.
+var ServicesOf func(client any) *Services

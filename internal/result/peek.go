@@ -12,10 +12,6 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// ServicesOf returns the services of a *holdfast.Client. Package holdfast sets it, so that package holdfasthttp can
-// call Peek without a public method.
-var ServicesOf func(client any) *core.Services
-
 // Status describes an operation. The zero value means that it has no result and isn't running.
 type Status struct {
 	IsLocked bool

@@ -75,6 +75,8 @@ type Node interface {
 	// CheckRole fails like Transport.Read if the server was demoted, and leaves the connections to it. The other methods
 	// don't check that.
 	CheckRole(ctx context.Context) error
+	// Addr returns the address of a cluster node. It is empty on a single server.
+	Addr() string
 	// MayOwnSlots is false for a primary of a cluster to which go-redis sends no slot's commands.
 	MayOwnSlots() bool
 	// Covers asks this node of a cluster how nodes relate to the owners of the slots.

@@ -21,13 +21,14 @@ import (
 type node struct {
 	transport *Transport
 	client    redis.UniversalClient
+	addr      string
 	isRouted  bool // go-redis sends it the commands of a slot
 }
 
 // Primaries implements script.Transport.
 func (t *Transport) Primaries(ctx context.Context) (nodes []script.Node, err error) {
 	if t.cluster == nil {
-		return []script.Node{node{t, t.rdb, true}}, nil
+		return []script.Node{node{t, t.rdb, "", true}}, nil
 	}
 	var byAddr map[string]*redis.Client
 	if err := t.ReadWith(ctx, func() (err error) {
@@ -43,7 +44,7 @@ func (t *Transport) Primaries(ctx context.Context) (nodes []script.Node, err err
 	for _, isRouted := range []bool{true, false} {
 		for _, addr := range slices.Sorted(maps.Keys(byAddr)) {
 			if routed[addr] == isRouted {
-				nodes = append(nodes, node{t, byAddr[addr], isRouted})
+				nodes = append(nodes, node{t, byAddr[addr], addr, isRouted})
 			}
 		}
 	}
@@ -106,6 +107,9 @@ func (n node) CheckRole(ctx context.Context) error {
 	}
 	return nil // the reads that follow report any other failure
 }
+
+// Addr implements script.Node.
+func (n node) Addr() string { return n.addr }
 
 // Size implements script.Node.
 func (n node) Size(ctx context.Context) (size int64, err error) {

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/result"
 	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
@@ -22,7 +23,7 @@ func TestIdempotentTakesAStringLockForBusy(t *testing.T) {
 		t.Helper()
 		_, err := c.Idempotent(ctx, "n", time.Hour, takeOver)
 		require.ErrorIs(t, err, holdfast.ErrInvalid)
-		_, err = result.Peek(ctx, result.ServicesOf(c), "n")
+		_, err = result.Peek(ctx, core.ServicesOf(c), "n")
 		require.ErrorIs(t, err, holdfast.ErrInvalid)
 	}
 
@@ -32,7 +33,7 @@ func TestIdempotentTakesAStringLockForBusy(t *testing.T) {
 
 	_, err = with.Idempotent(ctx, "n", time.Hour, takeOver)
 	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
-	status, err := result.Peek(ctx, result.ServicesOf(with), "n")
+	status, err := result.Peek(ctx, core.ServicesOf(with), "n")
 	require.NoError(t, err)
 	require.Equal(t, result.Status{IsLocked: true}, status)
 

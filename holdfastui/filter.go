@@ -1,0 +1,85 @@
+package holdfastui
+
+import (
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+)
+
+// A reading is one meaning of a filter.
+type reading struct {
+	parts []string // a name consists of these, with anything between them
+	hash  string   // the end of its abbreviation, or ""
+}
+
+// gap matches what stands for the middle or the end of a long name on the page. Its groups are the two forms of the hash.
+var gap = regexp.MustCompile(`…(?:([0-9a-f]{6})…|([0-9a-f]{16})$)?`)
+
+// readingsOf returns the meanings of a filter: its text as it is, and as a copy from the page if that differs. The page doesn't
+// escape backslashes or ellipses, so it can't tell which is meant.
+func readingsOf(filter string) []reading {
+	if !strings.Contains(filter, "*") {
+		filter = "*" + filter + "*"
+	}
+	typed, copied := reading{parts: strings.Split(filter, "*")}, reading{}
+	for _, part := range typed.parts {
+		if hashes := gap.FindStringSubmatch(part); hashes != nil {
+			copied.hash = hashes[1] + hashes[2]
+		}
+		for _, piece := range gap.Split(part, -1) {
+			copied.parts = append(copied.parts, unescape(piece))
+		}
+	}
+	if slices.Equal(typed.parts, copied.parts) {
+		return []reading{typed}
+	}
+	return []reading{typed, copied}
+}
+
+// unescape reverses text, and the quoting of a name in a deadlock.
+func unescape(s string) string {
+	var b []byte
+	for s != "" {
+		r, isRune, rest, err := strconv.UnquoteChar(s, '"')
+		switch {
+		case err != nil || s[0] != '\\':
+			b, rest = append(b, s[0]), s[1:]
+		case isRune:
+			b = utf8.AppendRune(b, r)
+		default:
+			b = append(b, byte(r))
+		}
+		s = rest
+	}
+	return string(b)
+}
+
+// pattern returns the glob pattern for Redis, which can't check the hash.
+func (r reading) pattern() string {
+	pattern := literal(r.parts[0])
+	for i, part := range r.parts[1:] {
+		if i == 0 || r.parts[i] != "" { // one star, so that equal patterns share a scan
+			pattern += "*"
+		}
+		pattern += literal(part)
+	}
+	return pattern
+}
+
+func (r reading) hasHashOf(name string) bool {
+	return r.hash == "" || strings.HasSuffix(abbreviate(name), r.hash)
+}
+
+func (r reading) matches(name string) bool {
+	last := len(r.parts) - 1
+	rest, ok := strings.CutPrefix(name, r.parts[0])
+	for i := 1; ok && i < last; i++ {
+		_, rest, ok = strings.Cut(rest, r.parts[i])
+	}
+	return ok && strings.HasSuffix(rest, r.parts[last]) && r.hasHashOf(name)
+}
+
+// literal returns a pattern that matches only its argument.
+var literal = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`, `]`, `\]`).Replace
