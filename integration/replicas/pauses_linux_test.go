@@ -160,6 +160,7 @@ func TestReplicaFails(t *testing.T) {
 					d := deploy(t, kind, serverTimeout)
 					if others == 0 {
 						d.replicas[1].Kill()
+						pause(2*serverTimeout + time.Second) // until it is marked down, a new client would wait for it
 					}
 					subject := d.requireShortPause(d.opens(d.url()), func() { fail(d, d.replicas[0]) })
 					if name != "slow" {

@@ -28,9 +28,10 @@ const (
 	changeGap  = 10 * time.Second
 	// maxRunIDs is how many run IDs are remembered.
 	maxRunIDs = 32
-	// churnTime is for how long each grant carries a question after its pools have changed unforeseen. In a pool that dials all
-	// the time, that is cheaper than a question after each grant.
-	churnTime = time.Second
+	// churnTime is for how long each grant carries a question after its pools have changed unforeseen twice within churnBatches
+	// batches. In a pool that dials all the time, that is cheaper than a question after each grant.
+	churnTime    = time.Second
+	churnBatches = 4
 )
 
 var hangUpBackoff = task.Backoff{First: time.Second, Max: refusalInterval}
@@ -57,6 +58,7 @@ type Rule struct {
 	answeredAt time.Time // when the latest question with an answer was sent
 	pools      Pools     // before that question
 	churnUntil time.Time
+	churnLeft  int // for how many more batches an unforeseen change is the second
 	candidate  string
 	changes    int // new run IDs in a row
 
@@ -166,8 +168,13 @@ func (r *Rule) Observe(b *Batch) (next Next) {
 	case !isProven:
 		next.NewHolds = Unproven
 		if b.Question == NoQuestion {
-			r.churnUntil = b.RepliedAt.Add(churnTime)
+			if r.churnLeft > 0 {
+				r.churnUntil = b.RepliedAt.Add(churnTime)
+			}
+			r.churnLeft = churnBatches
 		}
+	case b.Question == NoQuestion:
+		r.churnLeft = max(r.churnLeft-1, 0)
 	}
 	return next
 }

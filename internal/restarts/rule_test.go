@@ -88,9 +88,18 @@ func TestOnlyTheFirstGrantAsksWhileThePoolsStayTheSame(t *testing.T) {
 
 func TestGrantOnAnUnforeseenConnectionNeedsAQuestion(t *testing.T) {
 	b := newBench(t)
-	b.pools.Misses++
-	require.Equal(t, Unproven, b.sends(NoQuestion, Served).NewHolds)
-	require.Equal(t, Admitted, b.asks().NewHolds)
+	dials := func() {
+		require.Equal(t, NoQuestion, b.Plan(b.now, b.pools))
+		b.pools.Misses++
+		require.Equal(t, Unproven, b.sends(NoQuestion, Served).NewHolds)
+		require.Equal(t, Admitted, b.asks().NewHolds)
+	}
+	dials()
+	for range churnBatches {
+		b.sends(NoQuestion, Served)
+	}
+	dials()
+	dials() // soon after the previous one
 	require.Equal(t, ShortQuestion, b.Plan(b.now.Add(churnTime-1), b.pools))
 	require.Equal(t, NoQuestion, b.Plan(b.now.Add(churnTime), b.pools))
 }
