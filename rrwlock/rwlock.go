@@ -94,7 +94,7 @@ var (
 
 // newScript returns the script of a file, which follows prefix and this package's shared functions.
 func newScript(prefix, file string) *script.Script {
-	shared := script.Read(lua, "lib_rwlock.lua") + script.Module("holders", script.Read(lua, "lib_holders.lua"))
+	shared := script.Read(lua, "lib_rwlock.lua") + script.Module("holders", lock.HolderIDScript+script.Read(lua, "lib_holders.lua"))
 	return script.New(file, prefix+shared+script.Read(lua, file))
 }
 

@@ -17,8 +17,7 @@
 local function spare_data(lock, fields, lease, reserved)
   local has_data, has_holder, count = false, false, 0
   for _, field in ipairs(fields) do
-    has_holder = has_holder or string.find(field, ':%-?%d+$') or string.find(field, ':write$') or string.find(field, '^done%.')
-      or #field == 73 and string.find(field, '^[%x-]+:[%x-]+$') -- two UUIDs: a handle of format 1
+    has_holder = has_holder or is_holder(field) or string.find(field, ':write$') or string.find(field, '^done%.')
     if field ~= 'mode' then
       count = count + 1
       has_data = has_data or count > 1 or not string.find(field, ':', 1, true)
