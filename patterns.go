@@ -148,7 +148,7 @@ type Result struct {
 // retries use the values of ctx, so ctx must not be a pooled context such as a *gin.Context.
 //
 // A result is never replaced. If the lock was lost and another call has stored a different result, Idempotent returns that
-// result, and logs that the work has run twice.
+// result, and logs that the work has run twice. It logs an equal result too, unless its own command got no reply and may have stored it.
 //
 // Errors:
 //

@@ -102,8 +102,8 @@ func (x *exchange) serve(ctx context.Context) {
 			x.logUnstored(name, err)
 		}
 		x.replyToSilence()
-	case x.rec != nil && stored.Status != 0 && !stored.isMarker() && !x.rec.resp.TooLarge: // another run has stored its response first
-		x.replay(stored)
+	case x.rec != nil && stored.Status != 0 && !stored.isMarker() && !stored.isForOther(x.resource) && !x.rec.resp.TooLarge:
+		x.replay(stored) // another run has stored its response first
 	case x.rec != nil:
 		if err != nil && !errors.Is(err, errRetryable) {
 			x.logUnstored(name, err)

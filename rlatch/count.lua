@@ -3,8 +3,8 @@
 -- KEYS[1]  latch    string: the count; absent = 0 = open
 -- KEYS[2]  record   see record.lua, which begins the script
 -- KEYS[3]  opened   private key: when the latch last opened, in microseconds of the server's
---                   clock; '0' if it has not; absent if there are no waiters. It lets a waiter
---                   detect an opening even if the latch has been set again since
+--                   clock; '0' if it has not; it expires. It lets a waiter tell an opening from a
+--                   loss, and detect an opening even if the latch has been set again since
 -- ARGV     none
 --
 -- Returns  nothing by itself

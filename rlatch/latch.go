@@ -156,7 +156,8 @@ func (l *Latch) Count(ctx context.Context) (int64, error) {
 // Errors:
 //   - the context's error, together with the last error from Redis
 //   - ErrLost: Redis has lost the latch during the wait. That can't be told if the caller's last check is over two minutes
-//     old, as after a long outage, and Await then returns nil. If Redis evicts the latch's helper key, and Redisson or an older
+//     old, or if its helper key survives, as from a snapshot of an earlier round. Await then returns nil.
+//     If Redis evicts the latch's helper key, and Redisson or an older
 //     release then counts down to zero, the error is false
 //   - ErrInvalid: the name is invalid, or the key holds another kind of value
 //   - ErrDenied, ErrClosed

@@ -108,7 +108,6 @@ func TestDuplicateRequestsChangeNothing(t *testing.T) {
 	require.Positive(t, ttl, "private keys don't stay")
 }
 
-// A latch that had no waiters leaves no keys.
 func TestOpenLatchLeavesOneKeyThatExpires(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, t.Name())

@@ -96,13 +96,8 @@ func (p *process) look(ctx context.Context, holder string) (*state, error) {
 	if next := p.Next(now); !next.After(now) || !p.Next(next).After(next) {
 		return nil, p.lock.Object().Invalid("run", "the schedule has no two due times after %v", now.UTC())
 	}
-	if !r.succeeded.After(now) { // otherwise a clock was wrong, and deleting the record must undo that
-		p.seenSuccess = task.Later(p.seenSuccess, r.succeeded)
-	}
-	succeeded := p.success.take()
-	if succeeded.After(now) || p.seenSuccess.After(succeeded) && !p.seenSuccess.After(now) {
-		succeeded = p.seenSuccess
-	}
+	succeeded := latestUntil(now, p.success.take(), p.seenSuccess)
+	p.seenSuccess = latestUntil(now, p.seenSuccess, r.succeeded)
 	s := &state{view{r, cmp.Or(holder, r.runner), now, time.Now()}, schedule(p.Next).plan(r, now, succeeded)}
 	p.publish(s.view)
 	if r.exists() {
@@ -147,4 +142,15 @@ func (p *process) write(ctx context.Context, h hold.Impl, s *state) error {
 		p.publish(view{*r, r.runner, now, time.Now()})
 	}
 	return err
+}
+
+// latestUntil returns the latest of the successes that isn't after now. A later one comes from a wrong clock, and deleting the record
+// must undo it.
+func latestUntil(now time.Time, successes ...time.Time) (latest time.Time) {
+	for _, t := range successes {
+		if !t.After(now) {
+			latest = task.Later(latest, t)
+		}
+	}
+	return latest
 }

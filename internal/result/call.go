@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -29,6 +30,8 @@ type Shared struct {
 
 	watches   Watches
 	evictions evictions
+	// pending has the results that are being retried: a *pending for each lock's key.
+	pending sync.Map
 	// pendingBytes is the size of the results that are retried without their locks.
 	pendingBytes atomic.Int64
 }
@@ -154,7 +157,10 @@ func (c call) run(ctx context.Context) (Outcome, error) {
 	case found:
 		c.watches.Announce(obj, value)
 		return Outcome{Value: value, Replayed: true}, nil
-	case refusal != nil:
+	}
+	if outcome, found := c.replayPending(ctx); found {
+		return outcome, nil
+	} else if refusal != nil {
 		return Outcome{}, refusal
 	}
 	if value, err = c.fn(c.hold.Context()); err != nil {
@@ -166,7 +172,7 @@ func (c call) run(ctx context.Context) (Outcome, error) {
 	if err = c.hold.EndedError(); err != nil {
 		return Outcome{Value: value}, err
 	}
-	own := string(value) // a copy: the command may outlive the call
+	own := &pending{value: string(value)} // a copy: the command may outlive the call
 	other, err := c.store(ctx, own)
 	switch {
 	case other != nil:

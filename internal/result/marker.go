@@ -154,5 +154,5 @@ func (c *markedCall) retryInBackground(ctx context.Context, next replacement, fa
 
 // retryReplace repeats replace after the error err.
 func (c *markedCall) retryReplace(ctx context.Context, next replacement, err error) error {
-	return c.retry(err, func(err error) bool { return !errors.Is(err, errSuperseded) }, func() error { return c.replace(ctx, next) })
+	return c.retry(err, nil, func(err error) bool { return !errors.Is(err, errSuperseded) }, func() error { return c.replace(ctx, next) })
 }

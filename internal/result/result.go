@@ -23,7 +23,7 @@ var (
 	markScript    = lock.LoadForHolder(lua, "mark.lua")
 	peekScript    = script.Load(lua, "peek.lua")
 	replaceScript = script.Load(lua, "replace.lua")
-	storeScript   = lock.LoadForHolder(lua, "store.lua")
+	storeScript   = lock.LoadForHolder(lua, "store.lua", lock.HolderIDScript)
 )
 
 // Key returns the key in Redis of the result with the given name.

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/repeat"
 	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 const (
@@ -21,40 +21,79 @@ const (
 	pendingOverhead = 16 << 10
 )
 
+// Replies of store.lua.
+const (
+	codeBusy   = 0
+	codeStored = 1
+)
+
 var errTooManyPending = fmt.Errorf("the results that wait for Redis exceed %d MiB", maxPendingBytes>>20)
 
 // isRefusal reports whether Redis has refused to store a result.
 func isRefusal(err error) bool { return errors.Is(err, errs.ErrDenied) || script.IsWrongType(err) }
 
+// pending is a result that may not be stored yet.
+type pending struct {
+	value string
+	// maybeStored means that an attempt may have stored it, so an equal value in Redis proves no second run.
+	maybeStored atomic.Bool
+}
+
 // store stores the result, and retries for the command timeout. It passes what is then stored to the calls of this client that wait
-// for it. If that is the result of another call, store returns it. It returns ErrNotHeld while another holder has the lock.
-func (c call) store(ctx context.Context, value string) (other *Outcome, err error) {
-	obj, holder := c.lock.Object(), c.hold.Owner()
+// for it. If that is a different result, store returns it. It returns ErrNotHeld while another holder has the lock.
+func (c call) store(ctx context.Context, p *pending) (other *Outcome, err error) {
+	obj, holder, value := c.lock.Object(), c.hold.Owner(), p.value
 	if c.hold.EndedError() != nil { // its holder ID may have passed to another caller of this client
 		holder = ""
 	}
 	call := script.NewCall(storeScript, scriptKeys(obj), holder, value, c.keep.Milliseconds())
 	reply := obj.Svc.Send(ctx, call.Replicated(func(val any) bool { return val != int64(0) }))
+	if reply.MaybeRan || reply.PartiallyRan || reply.Resent || reply.Int() == codeStored {
+		p.maybeStored.Store(true)
+	}
 	stored, isOther := reply.Val.(string)
 	switch {
 	case reply.Err != nil:
 		return nil, errs.Failed("store the result of", obj.Name(), reply.Err, reply.MaybeRan)
 	case isOther:
-		obj.Svc.Log.ErrorContext(repeat.Admitted(), "holdfast: an idempotent call has run twice; the other run's result is kept", "name", obj.Name())
 		other, value = &Outcome{Value: []byte(stored), Replayed: true}, stored
-	case reply.Int() != 1:
+	case reply.Int() == codeBusy:
 		return nil, &errs.NotHeldError{Name: obj.Name(), Reason: errs.Lost}
+	}
+	if !p.maybeStored.Load() || isOther {
+		obj.Svc.Log.ErrorContext(repeat.Admitted(), "holdfast: an idempotent call has run twice; the other run's result is kept", "name", obj.Name())
 	}
 	c.watches.Announce(obj, []byte(value))
 	return other, nil
 }
 
+// replayPending returns the result of an earlier call of this client that hasn't been stored yet. The caller has the lock.
+func (c call) replayPending(ctx context.Context) (_ Outcome, found bool) {
+	entry, found := c.pending.Load(c.lock.Object().RedisKey())
+	if !found {
+		return Outcome{}, false
+	}
+	p := entry.(*pending)
+	p.maybeStored.Store(true)                      // its own retries may run beside this attempt
+	if other, _ := c.store(ctx, p); other != nil { // after an error, those retries go on
+		return *other, true
+	}
+	return Outcome{Value: []byte(p.value), Replayed: true}, true
+}
+
 // retry repeats attempt after the error err, for as long as mayGoOn accepts the latest error. It ends when the result would have
 // expired, or the client is closed. The delay is a fiftieth of the time so far, so a write that can never succeed is sent about
-// 500 times in a day.
-func (c call) retry(err error, mayGoOn func(error) bool, attempt func() error) error {
+// 500 times in a day. When hurry is closed, one delay is skipped.
+func (c call) retry(err error, hurry <-chan struct{}, mayGoOn func(error) bool, attempt func() error) error {
 	start, closed := time.Now(), c.lock.Object().Svc.Tasks.Done()
-	for err != nil && mayGoOn(err) && time.Since(start) < c.keep && task.Sleep(max(storeBackoff, time.Since(start)/50), closed) {
+	for err != nil && mayGoOn(err) && time.Since(start) < c.keep {
+		select {
+		case <-time.After(max(storeBackoff, time.Since(start)/50)):
+		case <-hurry:
+			hurry = nil
+		case <-closed:
+			return err
+		}
 		err = attempt()
 	}
 	return err
@@ -62,22 +101,28 @@ func (c call) retry(err error, mayGoOn func(error) bool, attempt func() error) e
 
 // storeInBackground keeps trying to store a result after the error first, and releases the lock. It returns false if the client
 // is closed.
-func (c call) storeInBackground(ctx context.Context, value string, first error) bool {
-	isStarted := c.lock.Object().Svc.Tasks.Go(func() {
-		if err := c.retryStore(ctx, value, first); err != nil {
+func (c call) storeInBackground(ctx context.Context, p *pending, first error) bool {
+	svc, key := c.lock.Object().Svc, c.lock.Object().RedisKey()
+	c.pending.Store(key, p)
+	svc.BeginRequest() // Shutdown waits for it, also once the lock is released
+	finish := func(err error) {
+		defer svc.EndRequest()
+		c.pending.CompareAndDelete(key, p)
+		if err != nil {
 			c.logUnstored(first, err)
 		}
-	})
+	}
+	isStarted := svc.Tasks.Go(func() { finish(c.retryStore(ctx, p, first)) })
 	if !isStarted {
-		c.logUnstored(first, first)
+		finish(first)
 	}
 	return isStarted
 }
 
 // retryStore keeps the lock for one lease, or for longer if the hold has a longer lease. After that it goes on only while Redis
 // doesn't refuse the write, and the result fits into maxPendingBytes.
-func (c call) retryStore(ctx context.Context, value string, first error) (err error) {
-	svc, size := c.lock.Object().Svc, int64(len(value)+pendingOverhead)
+func (c call) retryStore(ctx context.Context, p *pending, first error) (err error) {
+	svc, size := c.lock.Object().Svc, int64(len(p.value)+pendingOverhead)
 	releaseAt := time.Now().Add(max(svc.Lease, time.Until(c.hold.ExpiresAt())))
 	isReleased, fits := false, true
 	mayGoOn := func(err error) bool {
@@ -87,8 +132,8 @@ func (c call) retryStore(ctx context.Context, value string, first error) (err er
 		}
 		return !isReleased || fits && !isRefusal(err)
 	}
-	err = c.retry(first, mayGoOn, func() error {
-		_, err := c.store(ctx, value) // it logs the result of another call
+	err = c.retry(first, svc.Waits.Closed, mayGoOn, func() error {
+		_, err := c.store(ctx, p) // it logs the result of another call
 		return err
 	})
 	if !isReleased {

@@ -6,7 +6,8 @@
 -- ARGV[2]  value
 -- ARGV[3]  keep     integer > 0: the result's time to live in ms
 --
--- Returns  1  the value is stored
+-- Returns  1  the value is now stored
+--          2  an equal value was stored already, by an earlier run of this script or by another call
 --          the different result of another call, a string; it stays
 --          0  there is no result, and another holder has the lock; nothing was written
 -- Writes   KEYS[2]      Publishes  nothing
@@ -19,10 +20,10 @@ if stored then
   if ttl > 0 then
     redis.call('PEXPIRE', result, string.format('%.0f', ttl)) -- a write, so that WAIT covers the one that stored it
   end
-  return stored == value and 1 or stored
+  return stored == value and 2 or stored
 end
-for _, other in ipairs(redis.call('HKEYS', lock)) do
-  if other ~= holder and string.sub(other, 1, 5) ~= 'done.' then -- a lock in its minimum hold time belongs to nobody
+for _, other in ipairs(redis.call('HEXISTS', lock, holder) == 1 and {} or redis.call('HKEYS', lock)) do
+  if is_holder(other) and string.sub(other, 1, 5) ~= 'done.' then -- a lock in its minimum hold time belongs to nobody
     redis.call('HDEL', lock, 'holdfast:none') -- changes nothing, but raises READONLY on a demoted primary, whose data is stale
     return 0
   end

@@ -163,6 +163,24 @@ func TestResultOfWorkIsReturnedIfRedisDoesNotReplyToItsStoring(t *testing.T) {
 		require.Equal(s, holdfast.Result{Value: []byte("first"), Replayed: true}, duplicate(s))
 		require.Empty(s, s.logged(notStored))
 	})
+	longOutage := func(s scene) *holdfast.Client {
+		c := charge(s)
+		time.Sleep(20 * time.Minute) // the retries are now far apart
+		s.Link(c).Refuse(false)
+		time.Sleep(2 * time.Second) // go-redis dials again
+		return c
+	}
+	playWithDefaultLog(t, "the same client gets the retry", 1, func(s scene) {
+		result := must(longOutage(s).Idempotent(s.Context(), "payment", time.Hour, func(context.Context) ([]byte, error) { return []byte("second"), nil }))
+		require.Equal(s, holdfast.Result{Value: []byte("first"), Replayed: true}, result)
+		time.Sleep(time.Minute)
+		require.Empty(s, s.logged("idempotent call"))
+	})
+	playWithDefaultLog(t, "Shutdown stores it", 1, func(s scene) {
+		require.NoError(s, longOutage(s).Shutdown(s.Context()))
+		s.Ctx = s.Context()
+		require.True(s, duplicate(s).Replayed)
+	})
 	playWithDefaultLog(t, "a duplicate has run meanwhile", 1, func(s scene) {
 		c := charge(s)
 		require.Equal(s, holdfast.Result{Value: []byte("second")}, duplicate(s))
@@ -233,16 +251,30 @@ func TestIdempotentFailsIfItsResultIsRefusedOrItsHoldHasEnded(t *testing.T) {
 	}
 }
 
-func TestCallThatFindsADifferentResultReturnsIt(t *testing.T) {
-	playWithDefaultLog(t, "after a lost lock", 1, func(s scene) {
-		result, err := s.Connect().Idempotent(s.Ctx, "payment", time.Hour, func(context.Context) ([]byte, error) {
-			s.Servers[0].DB().Del("payment")
-			must(s.Connect().Idempotent(s.Ctx, "payment", time.Hour, func(context.Context) ([]byte, error) { return []byte("second"), nil }))
-			return []byte("first"), nil
+func TestCallThatFindsAnotherResultReturnsIt(t *testing.T) {
+	for _, other := range []string{"first", "second"} {
+		playWithDefaultLog(t, other, 1, func(s scene) {
+			result, err := s.Connect().Idempotent(s.Ctx, "payment", time.Hour, func(context.Context) ([]byte, error) {
+				s.Servers[0].DB().Del("payment")
+				must(s.Connect().Idempotent(s.Ctx, "payment", time.Hour, func(context.Context) ([]byte, error) { return []byte(other), nil }))
+				return []byte("first"), nil
+			})
+			require.NoError(s, err)
+			require.Equal(s, holdfast.Result{Value: []byte(other), Replayed: other != "first"}, result)
+			require.Len(s, s.logged("has run twice"), 1)
 		})
-		require.NoError(s, err)
-		require.Equal(s, holdfast.Result{Value: []byte("second"), Replayed: true}, result)
-		require.Len(s, s.logged("has run twice"), 1)
+	}
+}
+
+func TestResultIsStoredBesideDataInTheKeyOfItsLock(t *testing.T) {
+	play(t, func(s scene) {
+		c := s.Connect()
+		for _, isReplayed := range []bool{false, true} {
+			result := must(c.Idempotent(s.Ctx, "order:1", time.Hour, func(ctx context.Context) ([]byte, error) {
+				return nil, s.Admin.HSet(ctx, "order:1", "status", "paid", "item:1", "2").Err()
+			}))
+			require.Equal(s, isReplayed, result.Replayed)
+		}
 	})
 }
 

@@ -183,6 +183,8 @@ func TestRequestsLeaveNothing(t *testing.T) {
 		time.Sleep(commandTimeout + sweep - time.Millisecond)
 		require.Len(s, records(s), 1)
 		time.Sleep(sweep + bubble.RoundTrip)
+		require.Empty(s, records(s))
+		time.Sleep(2 * time.Minute) // a latch notes its opening for that long
 		require.Empty(s, s.Servers[0].DB().Keys())
 	})
 }
