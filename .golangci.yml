@@ -178,10 +178,20 @@ linters:
         layer-modules: # nested modules are released on their own: only the public API is stable
           list-mode: lax
           files:
-            - ${config-path}/{cmd,examples,fence,holdfastotel,holdfasttest,schedule}/**
+            - ${config-path}/{examples,fence,holdfastotel,holdfasttest,schedule}/**
             - "!$test"
           deny:
             - {pkg: github.com/holdfast-go/holdfast/internal/, desc: a nested module uses the public API}
+        layer-command: # it is built with the version that it requires, so it may share packages that import nothing of holdfast
+          list-mode: lax
+          files:
+            - ${config-path}/cmd/**
+            - "!$test"
+          allow:
+            - github.com/holdfast-go/holdfast/internal/pace$
+            - github.com/holdfast-go/holdfast/internal/slip$
+          deny:
+            - {pkg: github.com/holdfast-go/holdfast/internal/, desc: the command uses the public API}
 
     errcheck:
       exclude-functions: # programs and examples print; the library doesn't

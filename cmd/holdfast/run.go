@@ -8,12 +8,12 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/slip"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
@@ -90,7 +90,6 @@ func (c *runCmd) Run(p *program) error {
 		"HOLDFAST_NAME":  usual.Name(),
 		"HOLDFAST_OWNER": usual.Owner(),
 		"HOLDFAST_OUTER": strings.Join(p.outerOwners(), " "),
-		"HOLDFAST_TOKEN": token(usual),
 	})
 	err = c.supervise(p, cmd, hold, usual.Owner(), signals)
 	return release(p, client, hold, err)
@@ -114,6 +113,9 @@ func (c *runCmd) prepare(p *program) (*exec.Cmd, error) {
 		return nil, usage("--grace %v: must not be negative (see holdfast run --help)", c.Grace)
 	case p.redisURL() == "":
 		return nil, errNoURL
+	case slip.PrefixCause(p.prefix) != "":
+		return nil, usage("--prefix %q: the prefix has %s, so processes with the clean prefix would lock other keys; correct it. "+
+			"If running processes have this prefix, stop them first, or move it into NAME", p.prefix, slip.PrefixCause(p.prefix))
 	}
 	cmd := exec.Command(words[0], words[1:]...)
 	if _, err := exec.LookPath(words[0]); err != nil {
@@ -133,11 +135,7 @@ func (c *runCmd) open(p *program) (*holdfast.Client, error) {
 	} else { // a client without a logger reports a slow wait only after 10 s, so a brief failover prints nothing
 		slog.SetDefault(p.logger())
 	}
-	client, err := holdfast.Open(p.redisURL(), append(opts, holdfast.WithPrefix(p.prefix))...)
-	if text, isAboutPrefix := strings.CutSuffix(fmt.Sprint(err), "keep it with WithNameMapper"); isAboutPrefix {
-		return nil, usage("%smove it into NAME", strings.Replace(text, "WithPrefix", "--prefix", 1))
-	}
-	return client, err
+	return holdfast.Open(p.redisURL(), append(opts, holdfast.WithPrefix(p.prefix))...)
 }
 
 func (c *runCmd) renewedLease() time.Duration {
@@ -266,11 +264,4 @@ func release(p *program, client *holdfast.Client, hold *holdfast.Hold, runErr er
 		p.warnf("%v; the lock expires within its lease, or after --at-least if that is longer", err)
 		return runErr
 	}
-}
-
-func token(hold *holdfast.Hold) string {
-	if n := hold.Token(); n != 0 {
-		return strconv.FormatInt(n, 10)
-	}
-	return ""
 }

@@ -39,12 +39,11 @@ func TestExitCodeIsTheCommands(t *testing.T) {
 func TestCommandGetsStreamsAndEnvironment(t *testing.T) {
 	t.Parallel()
 	// As in a nested run, the outer run's variables must be replaced.
-	c := startProgram(t, []string{"HOLDFAST_NAME=outer", "HOLDFAST_OWNER=outer", "HOLDFAST_TOKEN=7", urlVariable + "="},
+	c := startProgram(t, []string{"HOLDFAST_NAME=outer", "HOLDFAST_OWNER=outer", urlVariable + "="},
 		"run", lockName(t), "--redis", redistest.For(t).URL()+unhurried, "--", "sh", "-c",
-		`echo "$HOLDFAST_NAME"; echo "$HOLDFAST_OWNER"; echo "${HOLDFAST_TOKEN-unset}"; echo "$HOLDFAST_REDIS_URL"; echo oops >&2; cat`)
+		`echo "$HOLDFAST_NAME"; echo "$HOLDFAST_OWNER"; echo "$HOLDFAST_REDIS_URL"; echo oops >&2; cat`)
 	require.Equal(t, lockName(t), c.line())
 	owner := c.line()
-	require.Equal(t, "unset", c.line())
 	require.Empty(t, c.line(), "the URL isn't passed to the command")
 
 	fields, err := rdb(t).HGetAll(t.Context(), lockName(t)).Result()

@@ -39,23 +39,23 @@ func (p *program) allowForSlowRedis(ctx context.Context, how adaptation) holdfas
 	defer probe.close()
 	allowed := longestTimeout
 	if how == asURLAllows {
-		allowed = 2 * min(probe.readTimeout, longestTimeout/2) // a client waits half of it for a reply
+		allowed = 2 * min(probe.ReadTimeout, longestTimeout/2) // a client waits half of it for a reply
 	}
 	if allowed <= usualTimeout {
 		return nil
 	}
-	pace := probe.measure(ctx)
-	needed := min(2*pace.connect+repliesPerCommand*pace.reply, allowed)
+	pace := probe.Measure(ctx)
+	needed := min(2*pace.Connect+repliesPerCommand*pace.Reply, allowed)
 	isSlow := needed > usualTimeout
 	if probe.isCluster { // the slowest node may be another than the one that has replied
-		needed = max(needed, 2*min(probe.readTimeout, unmeasuredReadTimeout))
+		needed = max(needed, 2*min(probe.ReadTimeout, unmeasuredReadTimeout))
 	}
 	if needed <= usualTimeout {
 		return nil
 	}
-	switch reply := pace.reply.Round(time.Millisecond); {
+	switch reply := pace.Reply.Round(time.Millisecond); {
 	case how == asNeeded && isSlow:
-		p.warnf("Redis is slow: a reply takes %v, after %v to connect", reply, pace.connect.Round(time.Millisecond))
+		p.warnf("Redis is slow: a reply takes %v, after %v to connect", reply, pace.Connect.Round(time.Millisecond))
 	case p.diagnoses && 2*reply >= usualTimeout:
 		p.warnf("a reply takes %v, so locks work only in a service whose WithCommandTimeout is well above %v; the checks assume %v",
 			reply, 2*reply, needed.Round(time.Second))

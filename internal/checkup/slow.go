@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/pace"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/transport"
@@ -103,7 +104,11 @@ func (c checkup) timeSilentNodes(ctx context.Context, checks []Check) map[string
 	defer context.AfterFunc(c.svc.Tasks.Context(), cancel)()
 	times := make([]time.Duration, len(nodes))
 	task.Each(len(nodes), concurrency, func(i int) error {
-		times[i] = transport.TimeReply(ctx, c.transport.Bare(), nodes[i])
+		probe := pace.NewProbe(transport.Unwrap(c.transport.Bare()))
+		if nodes[i] != "" && c.svc.Runner.IsCluster {
+			probe.Addrs = nodes[i : i+1]
+		}
+		times[i] = probe.Measure(ctx).Reply
 		return nil
 	})
 	replies := make(map[string]time.Duration)

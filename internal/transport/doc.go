@@ -77,7 +77,6 @@
 //	follow.go                      moving to the current primary
 //	wakeup.go                      waking a WAIT that sleeps, on a server with I/O threads
 //	health.go                      what recent commands say about a server
-//	time_reply.go                  telling a slow server from one that hangs, for Diagnose
 //	classify.go, refusal.go        what an error says; redact.go removes secrets from it
 //	closed.go                      telling a closed connection from a closed client
 //	misconfigured.go, role.go      wrong addresses, and replicas in place of a primary

@@ -8,6 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/pace"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
@@ -75,7 +76,7 @@ func HidesShards(rdb redis.UniversalClient) (hides bool) {
 // IsFailover reports whether rdb finds its server through Sentinel.
 func IsFailover(rdb redis.UniversalClient) bool {
 	c, ok := Unwrap(rdb).(*redis.Client)
-	return ok && c.Options().Addr == "FailoverClient" // the placeholder that go-redis uses
+	return ok && c.Options().Addr == pace.FailoverAddr
 }
 
 // IsMultiDB reports whether rdb is or wraps a MultiDBClient.

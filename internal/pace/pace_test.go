@@ -1,4 +1,4 @@
-package transport
+package pace
 
 import (
 	"context"
@@ -10,12 +10,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// cmd/holdfast has the same test.
 func TestSlowSentinelCountsAsASlowReply(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const primary, sentinel = 10 * time.Millisecond, time.Second
 		replies := sentinelReplies // the first dial also connects to the sentinel
-		dial := func(context.Context) (net.Conn, error) {
+		dial := func(context.Context, string) (net.Conn, error) {
 			time.Sleep(time.Duration(replies)*sentinel + primary)
 			replies = 1
 			client, server := net.Pipe()
@@ -28,6 +27,7 @@ func TestSlowSentinelCountsAsASlowReply(t *testing.T) {
 			}()
 			return client, nil
 		}
-		require.Equal(t, sentinel-primary, timeSentinelAndPrimary(t.Context(), leastReplyTime, dial))
+		p := Probe{dial: dial, Addrs: []string{FailoverAddr}}
+		require.Equal(t, Pace{Connect: sentinelReplies*sentinel + primary, Reply: sentinel - primary}, p.Measure(t.Context()))
 	})
 }
