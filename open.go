@@ -29,7 +29,9 @@ import (
 // Every form accepts the URL parameters of go-redis. Give each duration a unit, as in read_timeout=1500ms, because a
 // bare number means seconds. The following parameters behave differently than in go-redis:
 //
-//   - read_timeout and dial_timeout default to values that are derived from [WithCommandTimeout]; see [timeouts].
+//   - read_timeout defaults to a value that is derived from [WithCommandTimeout]; see [timeouts].
+//   - dial_timeout defaults to the command timeout. A TLS handshake may take up to 15 s, unless you set dial_timeout, or
+//     max_active_conns below 10. On a cluster, such a handshake doesn't count toward max_active_conns for up to 10 s.
 //   - max_active_conns limits all connections to a server except the one for pub/sub. If you set pipeline_pool_size
 //     to a positive number, the connections for pipelines don't count toward that limit either.
 //   - With TLS, min_idle_conns and pipeline_min_idle_conns are validated and then ignored.

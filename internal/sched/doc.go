@@ -59,7 +59,17 @@
 //     The clients of a quota race without PUBLISH, as do clients whose ACL allows only the name's shared channel.
 //   - The queue is denied, or its slot is migrating. Clients listen on the shared channel and race.
 //
-// Package integration/simulation/liveness checks the resulting bounds over random workloads.
+// Waiters are delayed by one poll interval in these cases:
+//
+//   - The holder's client and the first clients in the queue fail together, or several clients of a limiter fail.
+//   - A client fails while a limiter withholds permits for its large request.
+//   - A client's notification is lost or late.
+//   - Redisson releases the name, and the first Go client in the queue has failed.
+//   - A client releases the name and is closed, while over about 15 frozen clients are at the front.
+//   - A small request waits at a semaphore behind over 100 clients that each ask for more than is free.
+//   - Readers wait behind a writer whose client fails.
+//
+// Package integration/simulation/liveness checks the resulting bounds over random workloads, but not the last four of these cases.
 //
 // # A client that misses its turn
 //

@@ -9,6 +9,9 @@ import (
 // channels would sleep through those releases. So the rival's script notes the refusal in the header of the name's queue, every
 // status reports that for refusal_life (store.lua), and a client that gets such a status polls for that name.
 //
+// A client gets no such status if it waits outside a queue of clients, as for a fair lock or a latch, if it only reads and does so
+// rarely, or if no client was waiting at the last release. It then waits one poll interval longer.
+//
 // A client's budget doesn't bound the polls of a fleet, so the rule must stay narrow and short. If it covered all names of a
 // client, or lasted a minute, one client that visits two names a second would saturate the Redis of a healthy fleet.
 

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 )
 
-// TestHowLongAConnectionAwaitsAReply is the table of docs/setup.md#timeouts, and the rules of package timeouts. It needs
+// TestHowLongAConnectionAwaitsAReply lists the results of the rules of package timeouts. It needs
 // Linux, as the stall timeout does.
 func TestHowLongAConnectionAwaitsAReply(t *testing.T) {
 	const (

@@ -2,9 +2,7 @@ package primitives
 
 import (
 	"context"
-	"fmt"
 	"math"
-	"os"
 	"testing"
 	"time"
 
@@ -27,10 +25,8 @@ func transferOf(c *holdfast.Client, work layer) layer {
 	}
 }
 
-// The rows are those of docs/benchmarks.md.
+// The round trips are those that the caller waits for, including the release, without contention and on open connections.
 func TestRoundTripsOfLayeredCode(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/benchmarks.md")
-	require.NoError(t, err)
 	type row struct {
 		roundTrips int
 		replicas   bool
@@ -45,12 +41,9 @@ func TestRoundTripsOfLayeredCode(t *testing.T) {
 		"a write lock, and a read in it": {2, false, func(c *holdfast.Client, work layer) layer {
 			return inside(work, c.RWLock("n").Write(), c.RWLock("n").Read())
 		}},
-		"a multi lock of 8":                            {3, false, func(c *holdfast.Client, work layer) layer { return inside(work, c.MultiLock(seats(c, 8)...)) }},
-		"a multi lock of 50":                           {3, false, func(c *holdfast.Client, work layer) layer { return inside(work, c.MultiLock(seats(c, 50)...)) }},
-		"the transfer of [the guide](guide/layers.md)": {7, false, transferOf},
-	}
-	for name, r := range rows {
-		require.Contains(t, string(page), fmt.Sprintf("| %s | %d |", name, r.roundTrips))
+		"a multi lock of 8":         {3, false, func(c *holdfast.Client, work layer) layer { return inside(work, c.MultiLock(seats(c, 8)...)) }},
+		"a multi lock of 50":        {3, false, func(c *holdfast.Client, work layer) layer { return inside(work, c.MultiLock(seats(c, 50)...)) }},
+		"the transfer of the guide": {7, false, transferOf},
 	}
 	playEach(t, 1, rows, func(s scene, r row) {
 		if r.replicas {

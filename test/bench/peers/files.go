@@ -29,7 +29,7 @@ const (
 	afterNames    = "holdfast, three other libraries" // follows namesSection
 	afterSections = "## Versions and settings\n"      // follows the other sections
 	// firstUntemplated begins the rest of the page, whose figures come from the commands that it names.
-	firstUntemplated = "\n## Layered code\n"
+	firstUntemplated = "\n## Load shedding\n"
 )
 
 // pattern matches the section. The submatch is the text between its markers.
