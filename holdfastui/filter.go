@@ -17,25 +17,23 @@ type reading struct {
 // gap matches what stands for the middle or the end of a long name on the page. Its groups are the two forms of the hash.
 var gap = regexp.MustCompile(`…(?:([0-9a-f]{6})…|([0-9a-f]{16})$)?`)
 
-// readingsOf returns the meanings of a filter: its text as it is, and as a copy from the page if that differs. The page doesn't
+// readingsOf returns the meanings of a filter: its text as it is, and as a copy from the page with gaps or escapes. The page doesn't
 // escape backslashes or ellipses, so it can't tell which is meant.
 func readingsOf(filter string) []reading {
 	if !strings.Contains(filter, "*") {
 		filter = "*" + filter + "*"
 	}
-	typed, copied := reading{parts: strings.Split(filter, "*")}, reading{}
+	var typed, joined, unescaped reading
+	typed.parts = strings.Split(filter, "*")
 	for _, part := range typed.parts {
 		if hashes := gap.FindStringSubmatch(part); hashes != nil {
-			copied.hash = hashes[1] + hashes[2]
+			joined.hash, unescaped.hash = hashes[1]+hashes[2], hashes[1]+hashes[2]
 		}
 		for _, piece := range gap.Split(part, -1) {
-			copied.parts = append(copied.parts, unescape(piece))
+			joined.parts, unescaped.parts = append(joined.parts, piece), append(unescaped.parts, unescape(piece))
 		}
 	}
-	if slices.Equal(typed.parts, copied.parts) {
-		return []reading{typed}
-	}
-	return []reading{typed, copied}
+	return slices.CompactFunc([]reading{typed, joined, unescaped}, func(a, b reading) bool { return slices.Equal(a.parts, b.parts) })
 }
 
 // unescape reverses text, and the quoting of a name in a deadlock.

@@ -42,9 +42,9 @@ const policy = "default-src 'none'; style-src 'self'; script-src 'self'; connect
 // for any text. In the table of names, "Queued clients" counts clients, and "Waiting" counts the calls that are known to wait.
 //
 // While a browser shows the page, the handler scans for names for at most a tenth of the time, for each filter in use, and once
-// more for the jobs that the filters exclude. But it repeats a scan that an outage has spoiled at the next update, and then scans
-// for up to a third of the time. A scan supplies the names, their order and the totals. Each update reads the rows that it shows
-// in one batch, which browsers with the same filter and page share in the same way.
+// more for the jobs that the filters exclude. A filter with \ or … takes up to three such scans. The handler repeats a scan that an
+// outage has spoiled at the next update, and then scans for up to a third of the time. A scan supplies the names, their order and
+// the totals. Each update reads its rows again in one batch, which browsers with the same filter and page share in the same way.
 //
 // A scan stops after 3 s or 20,000 names, and a second scan with the same limits then looks only for jobs. The page
 // says if either has stopped early. It still shows up to 20 names for which the reports suggest a problem. If a cluster goes on

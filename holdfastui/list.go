@@ -17,7 +17,7 @@ import (
 
 const (
 	pageSize = 100
-	// maxSuspects is how many names from the reports, and how many with a problem in the scan, are read again for a page.
+	// maxSuspects is how many names from the reports, and how many for each box, are read again for a page.
 	maxSuspects = 20
 )
 
@@ -81,7 +81,6 @@ func (t table) fill(ctx context.Context, readings []reading, all holdfast.Waits)
 	t.reread(ctx, readings, suspects(all, t.sorted()))
 	var listed []string
 	for _, e := range t.sorted() {
-		t.noteProblem(e.row)
 		if e.isListed {
 			t.count(e.row)
 			listed = append(listed, e.Key)
@@ -96,6 +95,27 @@ func (t table) fill(ctx context.Context, readings []reading, all holdfast.Waits)
 			t.Rows = append(t.Rows, e.row)
 		}
 	}
+	entries := t.sorted()
+	t.Stuck, t.BrokenJobs = box(entries, isStuck), box(entries, func(r row) bool { return isBrokenJob(r.Info) })
+}
+
+func isStuck(r row) bool { return r.status == statusStuck }
+
+// box returns the rows of a box above the table. Those that weren't read again are only counted, behind those that it shows.
+func box(entries []entry, belongs func(row) bool) (current []row) {
+	const shown = 5 // as in page.html
+	var counted []row
+	for _, e := range entries {
+		if belongs(e.row) && e.isReread {
+			current = append(current, e.row)
+		} else if belongs(e.row) {
+			counted = append(counted, e.row)
+		}
+	}
+	if len(current) < shown {
+		return current
+	}
+	return append(current, counted...)
 }
 
 func (t table) sorted() []entry {
@@ -152,23 +172,15 @@ func suspects(all holdfast.Waits, scanned []entry) (keys []string) {
 			addReported(w.Key)
 		}
 	}
-	most += maxSuspects
-	for _, e := range scanned {
-		if e.status >= statusBrokenJob {
-			add(e.Key)
+	for _, hadProblem := range []func(row) bool{isStuck, func(r row) bool { return isBrokenJob(r.Info) }} {
+		most = len(keys) + maxSuspects
+		for _, e := range scanned {
+			if hadProblem(e.row) {
+				add(e.Key)
+			}
 		}
 	}
 	return keys
-}
-
-// noteProblem adds r to the boxes above the table.
-func (l *list) noteProblem(r row) {
-	if r.status == statusStuck {
-		l.Stuck = append(l.Stuck, r)
-	}
-	if isBrokenJob(r.Info) {
-		l.BrokenJobs = append(l.BrokenJobs, r)
-	}
 }
 
 // count adds r to the totals.

@@ -246,7 +246,7 @@ func TestAbbreviatedNameIsFound(t *testing.T) {
 	t.Parallel()
 	c := connect(t, redistest.For(t).URL())
 	h := slowMachineHandler(c)
-	for _, long := range []string{strings.Repeat("n", 200), strings.Repeat("€ ", 99), strings.Repeat("n\xff", 99)} {
+	for _, long := range []string{strings.Repeat("n", 200), strings.Repeat("€ ", 99), strings.Repeat(`C:\temp`, 30), strings.Repeat("n\xff", 99)} {
 		name := long + "a" + long
 		lock(t, c, name)
 		lock(t, c, long+"b"+long)

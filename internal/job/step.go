@@ -97,7 +97,7 @@ func (p *process) look(ctx context.Context, holder string) (*state, error) {
 		return nil, p.lock.Object().Invalid("run", "the schedule has no two due times after %v", now.UTC())
 	}
 	succeeded := latestUntil(now, p.success.take(), p.seenSuccess)
-	p.seenSuccess = latestUntil(now, p.seenSuccess, r.succeeded)
+	p.seenSuccess = latestUntil(now.Add(p.svc.Lease), p.seenSuccess, r.succeeded) // the next primary's clock may be a little behind
 	s := &state{view{r, cmp.Or(holder, r.runner), now, time.Now()}, schedule(p.Next).plan(r, now, succeeded)}
 	p.publish(s.view)
 	if r.exists() {
@@ -144,11 +144,11 @@ func (p *process) write(ctx context.Context, h hold.Impl, s *state) error {
 	return err
 }
 
-// latestUntil returns the latest of the successes that isn't after now. A later one comes from a wrong clock, and deleting the record
+// latestUntil returns the latest of the successes that isn't after limit. A later one comes from a wrong clock, and deleting the record
 // must undo it.
-func latestUntil(now time.Time, successes ...time.Time) (latest time.Time) {
+func latestUntil(limit time.Time, successes ...time.Time) (latest time.Time) {
 	for _, t := range successes {
-		if !t.After(now) {
+		if !t.After(limit) {
 			latest = task.Later(latest, t)
 		}
 	}

@@ -1,6 +1,7 @@
 package result
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -30,7 +31,7 @@ type Shared struct {
 
 	watches   Watches
 	evictions evictions
-	// pending has the results that are being retried: a *pending for each lock's key.
+	// pending has the results that are being stored: a *pending for each lock's key.
 	pending sync.Map
 	// pendingBytes is the size of the results that are retried without their locks.
 	pendingBytes atomic.Int64
@@ -173,12 +174,11 @@ func (c call) run(ctx context.Context) (Outcome, error) {
 		return Outcome{Value: value}, err
 	}
 	own := &pending{value: string(value)} // a copy: the command may outlive the call
+	c.pending.Store(obj.RedisKey(), own)
 	other, err := c.store(ctx, own)
-	switch {
-	case other != nil:
-		return *other, nil
-	case err == nil:
-		return Outcome{Value: value}, nil
+	if err == nil {
+		c.pending.CompareAndDelete(obj.RedisKey(), own)
+		return *cmp.Or(other, &Outcome{Value: value}), nil
 	}
 	isRetrying = c.storeInBackground(ctx, own, err) // releasing now would let the next call run fn again
 	if isRefusal(err) || errors.Is(err, errs.ErrNotHeld) {

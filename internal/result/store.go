@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/repeat"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 const (
@@ -83,14 +84,17 @@ func (c call) replayPending(ctx context.Context) (_ Outcome, found bool) {
 
 // retry repeats attempt after the error err, for as long as mayGoOn accepts the latest error. It ends when the result would have
 // expired, or the client is closed. The delay is a fiftieth of the time so far, so a write that can never succeed is sent about
-// 500 times in a day. When hurry is closed, one delay is skipped.
+// 500 times in a day. Once hurry is closed, the delay is the least.
 func (c call) retry(err error, hurry <-chan struct{}, mayGoOn func(error) bool, attempt func() error) error {
 	start, closed := time.Now(), c.lock.Object().Svc.Tasks.Done()
 	for err != nil && mayGoOn(err) && time.Since(start) < c.keep {
+		delay, wake := max(storeBackoff, time.Since(start)/50), hurry
+		if task.IsClosed(hurry) {
+			delay, wake = storeBackoff, nil
+		}
 		select {
-		case <-time.After(max(storeBackoff, time.Since(start)/50)):
-		case <-hurry:
-			hurry = nil
+		case <-time.After(delay):
+		case <-wake:
 		case <-closed:
 			return err
 		}
@@ -103,7 +107,6 @@ func (c call) retry(err error, hurry <-chan struct{}, mayGoOn func(error) bool, 
 // is closed.
 func (c call) storeInBackground(ctx context.Context, p *pending, first error) bool {
 	svc, key := c.lock.Object().Svc, c.lock.Object().RedisKey()
-	c.pending.Store(key, p)
 	svc.BeginRequest() // Shutdown waits for it, also once the lock is released
 	finish := func(err error) {
 		defer svc.EndRequest()
