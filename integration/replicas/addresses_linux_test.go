@@ -152,8 +152,14 @@ func TestPartitionOfClientsThatCannotAsk(t *testing.T) {
 // split starts a partition with the clients on the side of the minority.
 func (d *deployment) split() {
 	d.must(d.network.Split())
-	_, err := wire.LoseRepliesTo("127.0.0.1", d.network.Majority.Ports...)
+	d.loseReplies(d.network.Majority.Ports...)
+}
+
+// loseReplies drops the replies from some ports until the test ends. A later test may get those ports.
+func (d *deployment) loseReplies(ports ...int) {
+	mend, err := wire.LoseRepliesTo("127.0.0.1", ports...)
 	d.must(err)
+	d.t.Cleanup(func() { d.must(mend()) })
 }
 
 func TestReplicaFailsBehindAPlainAddress(t *testing.T) {

@@ -17,7 +17,6 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
-	"github.com/holdfast-go/holdfast/integration/internal/wire"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 )
 
@@ -268,8 +267,7 @@ func TestSentinelsBehindOneAddress(t *testing.T) {
 	d.must(err)
 	t.Cleanup(balancer.Close)
 	// The proxy connects from the clients' address, so its sentinel stays reachable. The client needs another one for a majority.
-	_, err = wire.LoseRepliesTo("127.0.0.1", d.Ports(d.Sentinels()[1])[0], d.Ports(d.Sentinels()[2])[0])
-	d.must(err)
+	d.loseReplies(d.Ports(d.Sentinels()[1])[0], d.Ports(d.Sentinels()[2])[0])
 	d.requireShortPause(d.opens(d.url(balancer.Addr())), func() {
 		d.Sentinels()[2].Kill()
 		d.replicas[0].Kill()

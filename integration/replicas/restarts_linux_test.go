@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/restarts"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/relection"
@@ -277,7 +278,7 @@ func TestStallOfAHoldersLinkIsNoRestart(t *testing.T) {
 	link.Blackhole(false)
 	began := time.Now()
 	d.must(du.holder.Lock("n").Do(d.ctx, nothing))
-	require.Less(t, time.Since(began), 2*time.Second)
+	require.Less(t, time.Since(began), restarts.Pause, "no pause; a connection of the stall may still time out")
 	require.Zero(t, du.lost.Load()+du.doubled.Load())
 	require.Zero(t, du.holder.logged(hasRestarted))
 }
