@@ -56,14 +56,13 @@ func unescape(s string) string {
 
 // pattern returns the glob pattern for Redis, which can't check the hash.
 func (r reading) pattern() string {
-	pattern := literal(r.parts[0])
-	for i, part := range r.parts[1:] {
-		if i == 0 || r.parts[i] != "" { // one star, so that equal patterns share a scan
-			pattern += "*"
+	var pieces []string
+	for i, part := range r.parts {
+		if part != "" || i == 0 || i == len(r.parts)-1 { // one star in a row, so that equal patterns share a scan
+			pieces = append(pieces, literal(part))
 		}
-		pattern += literal(part)
 	}
-	return pattern
+	return strings.Join(pieces, "*")
 }
 
 func (r reading) hasHashOf(name string) bool {

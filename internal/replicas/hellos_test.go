@@ -117,7 +117,8 @@ func TestRetiredPrimaryGrantsNothingForThirtySeconds(t *testing.T) {
 			b.observe(*old())
 			require.Equal(t, Retired, b.Admit(old()))
 			require.False(t, b.IsIdle(b.now))
-			require.True(t, b.Plan(b.now).Counts && b.Plan(b.now).Counts)
+			require.True(t, b.Plan(b.now).Counts)
+			require.True(t, b.Plan(b.now).Counts, "so does the next batch")
 			b.pass(time.Second)
 		}
 		b.observe(*old())
