@@ -84,12 +84,16 @@ func (c call) replayPending(ctx context.Context) (_ Outcome, found bool) {
 
 // retry repeats attempt after the error err, for as long as mayGoOn accepts the latest error. It ends when the result would have
 // expired, or the client is closed. The delay is a fiftieth of the time so far, so a write that can never succeed is sent about
-// 500 times in a day. Once hurry is closed, the delay is the least.
+// 500 times in a day. Once hurry is closed, the delay is the least, and the retries end after the command timeout.
 func (c call) retry(err error, hurry <-chan struct{}, mayGoOn func(error) bool, attempt func() error) error {
-	start, closed := time.Now(), c.lock.Object().Svc.Tasks.Done()
-	for err != nil && mayGoOn(err) && time.Since(start) < c.keep {
+	svc, start := c.lock.Object().Svc, time.Now()
+	closed, end, isHurried := svc.Tasks.Done(), start.Add(c.keep), false
+	for err != nil && mayGoOn(err) && time.Now().Before(end) {
+		if !isHurried && task.IsClosed(hurry) { // Shutdown waits while Redis replies, so these retries must not keep it waiting
+			isHurried, end = true, task.Earlier(end, time.Now().Add(svc.CommandTimeout+storeBackoff))
+		}
 		delay, wake := max(storeBackoff, time.Since(start)/50), hurry
-		if task.IsClosed(hurry) {
+		if isHurried {
 			delay, wake = storeBackoff, nil
 		}
 		select {
