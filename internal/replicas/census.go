@@ -25,7 +25,7 @@ func (r *Rule) OnCensus(now time.Time, live int) *Inquiry {
 }
 
 // recentlyHeard is for how long a sentinel without a majority vouches for a replica that it can't reach. Sentinels remember old
-// pods for ever, so counting all would stop every new client.
+// pods forever, so counting all would stop every new client.
 const recentlyHeard = time.Minute
 
 // LiveReplicas returns that number from the replies to SENTINEL REPLICAS and SENTINEL SENTINELS. The flag "disconnected" says

@@ -98,7 +98,7 @@ func (s *Sentinels) Ask(ctx context.Context, sentinel *redis.SentinelClient) (re
 	return view, err
 }
 
-// errNoPings stands in for the refusal of a service that only imitates a sentinel, as that of Redis Software does.
+// errNoPings is treated as the refusal of a service that only imitates a sentinel, as that of Redis Software does.
 const errNoPings = standInReply("ERR SENTINEL MASTER doesn't say when the primary last replied")
 
 // IsNoWitness reports whether an error of Sentinels.Ask says that this sentinel will never give a view. Services word that
