@@ -19,8 +19,8 @@ import (
 type server struct {
 	info     map[string]string // the fields of INFO
 	eviction eviction.Status
-	infoErr  error             // why info is empty
-	hello    map[string]string // the fields of HELLO, if INFO doesn't tell the mode or suggests a lone node
+	infoErr  error           // why info is empty
+	hello    transport.Hello // if INFO doesn't tell the mode or suggests a lone node
 }
 
 // describe asks a server about itself. Locks need neither command, so their errors fail no check.
@@ -31,9 +31,9 @@ func (c checkup) describe(ctx context.Context, node redis.UniversalClient) serve
 	srv := server{info: parseInfo(text), eviction: eviction.Parse(text), infoErr: err}
 	seemsLoneNode := srv.mode() == "cluster" && !c.svc.Runner.IsCluster
 	if srv.mode() == "" || seemsLoneNode { // every ACL user may send HELLO
-		srv.hello, _ = query(ctx, c, func(ctx context.Context) (map[string]string, error) {
-			reply, err := transport.SendArgs(ctx, node, "hello").Result()
-			return transport.ParseHello(reply), err
+		srv.hello, _ = query(ctx, c, func(ctx context.Context) (transport.Hello, error) {
+			cmd := transport.SendArgs(ctx, node, "hello")
+			return transport.HelloOf(cmd), cmd.Err()
 		})
 	}
 	return srv
@@ -50,11 +50,11 @@ func parseInfo(text string) map[string]string {
 
 // mode returns "standalone", "cluster" or "sentinel", or "" if it is unknown.
 func (s server) mode() string {
-	return cmp.Or(s.info["redis_mode"], s.info["server_mode"], s.hello["mode"])
+	return cmp.Or(s.info["redis_mode"], s.info["server_mode"], s.hello.Field("mode"))
 }
 
 func (s server) isReplica() bool {
-	return s.info["role"] == "slave" || s.hello["role"] == "replica" || s.hello["role"] == "slave"
+	return s.info["role"] == "slave" || s.hello.Field("role") == "replica" || s.hello.Field("role") == "slave"
 }
 
 // unknown returns the result of a check for which INFO has no answer. byHand is a command that has one.
@@ -80,8 +80,8 @@ func (s server) checkVersion() Check {
 	var major, minor int
 	_, err := fmt.Sscanf(version, "%d.%d", &major, &minor)
 	switch {
-	case err != nil && s.hello["version"] != "": // HELLO without arguments exists since Redis 6.2
-		return passed(Version, s.hello["server"]+" "+s.hello["version"])
+	case err != nil && s.hello.Field("version") != "": // HELLO without arguments exists since Redis 6.2
+		return passed(Version, s.hello.Field("server")+" "+s.hello.Field("version"))
 	case err != nil:
 		return s.unknown(Version, "INFO server")
 	case major < 6 || (major == 6 && minor < 2):

@@ -196,7 +196,7 @@ func (c checkup) checkLoneNode(ctx context.Context, srv server) Check {
 			return blame(cmp.Or(c.wrongClient(reply.Err), reply.Err))
 		}
 	}
-	if srv.hello["mode"] == "standalone" { // Envoy's INFO says cluster, whatever is behind it
+	if srv.hello.Field("mode") == "standalone" { // Envoy's INFO says cluster, whatever is behind it
 		return passed(Topology, "one address that serves all of this client's keys")
 	}
 	return advised(Topology, "a cluster node that serves all of this client's slots, until one of them moves", useClusterClient)

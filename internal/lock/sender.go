@@ -22,19 +22,9 @@ func (e *entry) startSenderLocked(first *command) {
 	e.ensureActiveLocked()
 	e.active.wake = make(chan struct{}, 1)
 	e.sending = e.svc.Tasks.Go(func() {
-		growStack(0)
+		task.GrowStack()
 		e.runSender(first)
 	})
-}
-
-// growStack grows a new goroutine's stack to 8 KB at once. The runtime would otherwise grow it in steps, deep inside
-// a command, and adjust every frame each time. The index i, which is 0, keeps the compiler from removing the frame.
-// That gains about 10 % on loopback with 64 goroutines. make verify PART=stack checks that a command still fits.
-//
-//go:noinline
-func growStack(i int) byte {
-	var frame [5 << 10]byte
-	return frame[i]
 }
 
 // runSender sends commands until Redis has the desired state and every waiter is blocked by a local hold.
@@ -131,7 +121,7 @@ func (e *entry) finishInline() {
 }
 
 // roundTrip sends a command once and handles the reply. inline means that it runs on a caller's goroutine.
-// Its two halves have large frames, and are separate functions so that go-redis fits into the stack of growStack.
+// Its two halves have large frames, and are separate functions so that go-redis fits into the stack of task.GrowStack.
 func (e *entry) roundTrip(c *command, inline bool) {
 	e.handleReply(c, e.svc.Runner.Once(context.Background(), e.callFor(c, inline)))
 }

@@ -100,6 +100,7 @@ func (g *Group) WaitFor(ctx context.Context, d time.Duration) bool {
 func RunDetachable[T any](g *Group, detach <-chan struct{}, f func() T, abandoned func(T)) (T, bool) {
 	result, detached := make(chan T), make(chan struct{})
 	started := g.Go(func() {
+		GrowStack() // f sends a command
 		got := f()
 		select {
 		case result <- got:

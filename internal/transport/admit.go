@@ -31,16 +31,20 @@ var ErrActiveReplica = fmt.Errorf("%w: the server is an active replica, and two 
 
 // admit sets got.objection if got is a grant that doesn't count. It reports whether sending it again at once would help.
 func (t *Transport) admit(ctx context.Context, c *script.Call, got *outcome) (mustResend bool) {
-	isPaused := c.IsNewHold && got.newHolds != restarts.Admitted
-	if got.err != nil || got.replication == nil && !isPaused || !isGrant(c, got.val) {
+	b := got.sent
+	if got.err != nil || b == nil {
 		return false
 	}
-	if got.replication != nil {
-		got.objection = t.replicasObjection(ctx, got.server, c.Keys[0], got.replication)
+	isPaused := c.IsNewHold && b.cover.newHolds != restarts.Admitted
+	if b.replication == nil && !isPaused || !isGrant(c, got.val) {
+		return false
+	}
+	if b.replication != nil {
+		got.objection = t.replicasObjection(ctx, b.server, c.Keys[0], b.replication)
 	}
 	switch {
 	case !isPaused, got.objection != nil && !errors.Is(got.objection, errOutdated):
-	case got.newHolds == restarts.Unproven:
+	case b.cover.newHolds == restarts.Unproven:
 		got.objection = errUnproven
 	case got.objection == nil:
 		got.objection = script.ErrRestarted

@@ -50,7 +50,7 @@ func (t *Transport) once(ctx context.Context, c *script.Call) script.Reply {
 		got = t.runWithWait(ctx, c, text)
 	}
 	t.inline.lastWasFast.Store(got.err == nil && took < fastReply)
-	if got.err == nil && !got.replication.hasTimedOut() {
+	if got.err == nil && !got.replication().hasTimedOut() {
 		t.timing.RecordRoundTrip(took)
 	}
 	return t.reply(ctx, c, sentAt, got)
@@ -103,14 +103,14 @@ func (t *Transport) reply(ctx context.Context, c *script.Call, sentAt time.Time,
 	if got.err == nil {
 		t.lastAnswered.Store(int64(sentAt.Sub(t.createdAt)))
 		t.recovered()
-		reply := script.Reply{SentAt: sentAt, Val: got.val, Resent: got.hasUnseenRun, LeftAt: got.leftAt}
+		reply := script.Reply{SentAt: sentAt, Val: got.val, Resent: got.hasUnseenRun, LeftAt: got.leftAt()}
 		if got.objection != nil {
-			t.object(&reply, got.server, got.objection)
+			t.object(&reply, got.sent.server, got.objection)
 		}
 		return reply
 	}
 	if IsChangedKey(got.err) {
-		return script.Reply{SentAt: sentAt, Err: got.err, IsRejected: true, MayBeKeySpecific: true, LeftAt: got.leftAt}
+		return script.Reply{SentAt: sentAt, Err: got.err, IsRejected: true, MayBeKeySpecific: true, LeftAt: got.leftAt()}
 	}
 	err := t.diagnose(ctx, got.err)
 	if t.isDemoted(err) || t.suggestsDeadConns(c, sentAt, got) {
@@ -131,13 +131,13 @@ func (t *Transport) reply(ctx context.Context, c *script.Call, sentAt time.Time,
 		PartiallyRan:     partiallyRan(err) || (ran && class == rejected),
 		IsRejected:       class == rejected,
 		MayBeKeySpecific: mayBeKeySpecific(err),
-		LeftAt:           got.leftAt,
+		LeftAt:           got.leftAt(),
 	}
 	// A batch records its error at its server when it ends. This attempt failed before it was in a batch.
-	if got.leftAt.IsZero() {
+	if got.leftAt().IsZero() {
 		t.serverOf(c.Keys[0]).recordError(err)
 	}
-	if ran && class == rejected && got.replication != nil && got.replication.err != nil && !isMisconfigured(err) { // WAIT was rejected
+	if r := got.replication(); ran && class == rejected && r != nil && r.err != nil && !isMisconfigured(err) { // WAIT was rejected
 		reply.Val, reply.Unconfirmed = got.val, true
 		if t.cfg.Replicas.Mode == KnownReplicas {
 			reply.Err = fmt.Errorf("%w; the server has replicas, so allow this user WAIT, or pass WithoutReplicas", reply.Err)

@@ -36,9 +36,9 @@
 //	queue.go     holds the batch until it may leave. pause.go decides when, and route.go on which connection.
 //	write.go     hands the batch to go-redis, with its timeout and its INFO, WAIT or HELLO.
 //
-// A lock's sender grows its stack to 8 KB in advance (growStack in package lock). These steps, go-redis and TLS nearly fill
+// A goroutine that sends a command grows its stack to 8 KB in advance (task.GrowStack). These steps, go-redis and TLS nearly fill
 // that stack, so the steps keep their frames small by leaving other cases to separate functions. make verify PART=stack
-// checks that for a plain lock on a single server.
+// checks that on a single server, for a plain lock with TLS and for an idempotent call without.
 //
 // A command is sent at once, and alone, while few batches are in flight. Further commands collect in batches that are
 // spread over the round trip, so they don't wait for a reply. A batch leaves only when go-redis has a connection for it,

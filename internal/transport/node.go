@@ -126,9 +126,9 @@ func (n node) Size(ctx context.Context) (size int64, err error) {
 // A cluster of Kvrocks doesn't count: it would seek in every slot, and take a wildcard in braces for a hash tag.
 func (n node) SeeksByPrefix(ctx context.Context) (isKvrocks bool, err error) {
 	err = n.read(ctx, func() error {
-		hello, err := SendArgs(ctx, n.client, "hello").Result()
-		if fields := ParseHello(hello); err != nil || fields["id"] != "" || fields["mode"] == "cluster" {
-			return err
+		cmd := SendArgs(ctx, n.client, "hello")
+		if hello := HelloOf(cmd); cmd.Err() != nil || hello.Field("id") != "" || hello.Field("mode") == "cluster" {
+			return cmd.Err()
 		}
 		info, err := Send(ctx, n.client, func(to redis.Cmdable) *redis.StringCmd { return to.Info(ctx, "server") }).Result()
 		isKvrocks = strings.Contains(info, "kvrocks_version:")

@@ -6,22 +6,33 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
-
-	"github.com/holdfast-go/holdfast/internal/restarts"
 )
 
 // outcome is the result of one command. If both val and err are set, the script ran, but a check after it failed.
 type outcome struct {
-	val         any
-	replication *replication // of its batch, or nil
-	server      *server      // to which its batch was written, or nil
-	err         error
-	newHolds    restarts.Admission // of its batch
-	objection   error              // see admit
+	val       any
+	err       error
+	objection error // see admit
+	// sent is the batch that carried it, which has ended, or nil. Copies of its fields would enlarge many frames; see doc.go.
+	sent *batch
 	// hasUnseenRun means that the command may have run in an attempt whose result isn't val.
 	hasUnseenRun bool
+}
 
-	leftAt time.Time // when its batch left
+// replication returns that of its batch, or nil.
+func (o *outcome) replication() *replication {
+	if o.sent == nil {
+		return nil
+	}
+	return o.sent.replication
+}
+
+// leftAt returns when its batch left, or zero.
+func (o *outcome) leftAt() time.Time {
+	if o.sent == nil {
+		return time.Time{}
+	}
+	return o.sent.sentAt
 }
 
 // after returns the outcome of a command that was sent again after NOSCRIPT or a redirection. If it has a result, the
@@ -34,9 +45,8 @@ func (o outcome) after(earlier outcome) outcome {
 // outcomeOf returns the outcome of a command of b, which has ended.
 func (b *batch) outcomeOf(cmd *command) outcome {
 	got := result(cmd, cmd.Err())
-	got.leftAt, got.server, got.newHolds = b.sentAt, b.server, b.cover.newHolds
-	if got.replication = b.replication; got.err == nil && got.replication != nil {
-		got.err = got.replication.err
+	if got.sent = b; got.err == nil && b.replication != nil {
+		got.err = b.replication.err
 	}
 	return got
 }

@@ -40,25 +40,32 @@ func (t *Transport) knownRole() role { return role(t.role.Load()) }
 // hasWorked reports whether a script has succeeded on a server that isn't known to be a replica.
 func (t *Transport) hasWorked() bool { return t.hasSucceeded.Load() && t.knownRole() != roleReplica }
 
-// ParseHello returns the fields of a reply to HELLO, which is a map in RESP3 and a list of pairs in RESP2.
-func ParseHello(reply any) map[string]string {
-	fields := make(map[string]string)
-	switch reply := reply.(type) {
+// Hello is a reply to HELLO, which is a map in RESP3 and a list of pairs in RESP2.
+type Hello struct{ reply any }
+
+// HelloOf returns the reply of a HELLO command. It has no fields after an error.
+func HelloOf(cmd *redis.Cmd) Hello { return Hello{cmd.Val()} }
+
+// Field returns a field as text, or "" if there is none.
+func (h Hello) Field(name string) string {
+	switch reply := h.reply.(type) {
 	case map[any]any:
-		for name, value := range reply {
-			fields[fmt.Sprint(name)] = fmt.Sprint(value)
+		if value, ok := reply[name]; ok {
+			return fmt.Sprint(value)
 		}
 	case []any:
 		for i := 0; i+1 < len(reply); i += 2 {
-			fields[fmt.Sprint(reply[i])] = fmt.Sprint(reply[i+1])
+			if reply[i] == name {
+				return fmt.Sprint(reply[i+1])
+			}
 		}
 	}
-	return fields
+	return ""
 }
 
 // roleOf returns the role in the outcome of a HELLO.
 func roleOf(hello *redis.Cmd) role {
-	switch err, told := hello.Err(), ParseHello(hello.Val())["role"]; {
+	switch err, told := hello.Err(), HelloOf(hello).Field("role"); {
 	case isRefusal(err):
 		// HELLO was refused. Stop asking, because a HELLO after every write would halve the speed.
 		return roleHidden

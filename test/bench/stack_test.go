@@ -16,9 +16,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// A sender's stack must not grow again after growStack of package lock. TLS has the deepest calls, and never sends
-// inline. Frames that are too large crash every run. A slow path of the allocator may crash a single run, and costs
-// nothing on average.
+// A sender's stack must not grow again after task.GrowStack. TLS has a lock's deepest calls, and never sends inline. An
+// idempotent call adds pipelined reads. Frames that are too large crash every run. A slow path of the allocator may crash a
+// single run, and costs nothing on average.
 func TestCommandFitsIntoTheSendersStack(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "stack")
 	build := exec.CommandContext(t.Context(), "go", "build", "-o", program, "./testdata/stack")
@@ -30,11 +30,16 @@ func TestCommandFitsIntoTheSendersStack(t *testing.T) {
 	require.NoError(t, err)
 	file := redistest.CertificateFile(t, key)
 	url := "rediss://" + redistest.Start(t, redistest.TLSArgs(file)...).Client(t).Options().Addr + "?tls_ca_file=" + file
+	t.Run("lock with TLS", func(t *testing.T) { requireFits(t, program, "lock", url) })
+	t.Run("idempotent call", func(t *testing.T) { requireFits(t, program, "idempotent", redistest.Start(t).URL()) })
+}
 
+func requireFits(t *testing.T, program string, args ...string) {
+	t.Helper()
 	const runs = 40
 	var crashes []string
 	for range runs {
-		if output, err := exec.CommandContext(t.Context(), program, url).CombinedOutput(); err != nil {
+		if output, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput(); err != nil {
 			require.Contains(t, string(output), "stack overflow")
 			crashes = append(crashes, string(output))
 		}

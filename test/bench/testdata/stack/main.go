@@ -1,23 +1,31 @@
-// Command stack acquires and releases a lock at the URL in its argument. It crashes if a stack outgrows 8 KB meanwhile.
+// Command stack makes a call, "lock" or "idempotent", at a URL. Those are its arguments. It crashes if a stack outgrows 8 KB meanwhile.
 package main
 
 import (
 	"context"
+	"crypto/rand"
 	"log"
 	"os"
 	"runtime/debug"
+	"time"
 
 	"github.com/holdfast-go/holdfast"
 )
 
 func main() {
 	debug.SetGCPercent(-1) // a collection resizes stacks
-	client, err := holdfast.Open(os.Args[1], holdfast.WithoutReports())
+	client, err := holdfast.Open(os.Args[2], holdfast.WithoutReports())
 	if err != nil {
 		log.Fatal(err)
 	}
 	use := func() {
-		if err := client.Lock(client.ID()).Do(context.Background(), func(context.Context) error { return nil }); err != nil {
+		ctx, name := context.Background(), rand.Text()
+		if os.Args[1] == "lock" {
+			err = client.Lock(name).Do(ctx, func(context.Context) error { return nil })
+		} else {
+			_, err = client.Idempotent(ctx, name, time.Minute, func(context.Context) ([]byte, error) { return nil, nil })
+		}
+		if err != nil {
 			log.Fatal(err)
 		}
 	}
