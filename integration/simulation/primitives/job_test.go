@@ -198,6 +198,38 @@ func TestRecordFromAnOlderSnapshotRepeatsNoRun(t *testing.T) {
 	})
 }
 
+func TestSuccessIsRememberedIfTheNextPrimarysClockIsALittleBehind(t *testing.T) {
+	playJobs(t, func(f *jobFleet) {
+		const everyMinute, behind = "* * * * *", 70 * time.Second // the next read is 10 s before the last success
+		f.start(everyMinute, succeed)
+		f.start(everyMinute, succeed)
+		f.requireRun(time.Minute, time.Minute)
+		time.Sleep(time.Second)
+		snapshot := bubble.Val(f, f.Admin.Get(f.Ctx, recordKey))
+		runner := f.requireRun(2*time.Minute, 2*time.Minute).by
+		time.Sleep(time.Second)
+		runner.stop()
+		f.Servers[0].MoveClock(-behind)
+		require.NoError(f, f.Admin.Set(f.Ctx, recordKey, snapshot, day).Err())
+		f.requireRun(3*time.Minute, 3*time.Minute+behind)
+	})
+}
+
+func TestSuccessByAWrongClockIsForgottenWithItsRecord(t *testing.T) {
+	playJobs(t, func(f *jobFleet) {
+		f.Servers[0].MoveClock(3 * time.Hour)
+		f.startThree(succeed)
+		runner := f.requireRun(4*time.Hour, time.Hour).by
+		time.Sleep(time.Minute)
+		runner.stop() // the others have only seen its success
+		f.Servers[0].MoveClock(-3 * time.Hour)
+		require.EqualValues(f, 1, bubble.Val(f, f.Admin.Del(f.Ctx, recordKey)))
+		for due := 2 * time.Hour; due <= 5*time.Hour; due += time.Hour {
+			f.requireRun(due, due)
+		}
+	})
+}
+
 func TestSuccessIsRecordedAfterAnOutage(t *testing.T) {
 	t.Parallel()
 	for kind, outage := range map[string]time.Duration{"within the lease": 10 * time.Second, "beyond it": 2 * lease} {

@@ -43,6 +43,7 @@ type Server struct {
 
 	mu       sync.Mutex
 	off      time.Duration     // of its clock
+	wasMoved bool              // MoveClock has been called
 	scripts  map[string]string // by hash
 	isClosed bool
 
@@ -188,9 +189,9 @@ func (s *Server) Now() time.Time {
 // still in miniredis.
 func (s *Server) setClock() {
 	s.mu.Lock()
-	off := s.off
+	off, wasMoved := s.off, s.wasMoved
 	s.mu.Unlock()
-	if off != 0 {
+	if wasMoved { // even if it is right again
 		s.mini.SetTime(time.Now().Add(off))
 	}
 }
@@ -223,7 +224,7 @@ func (s *Server) MoveClock(d time.Duration) {
 	defer s.busy.Unlock()
 	db := s.DB()
 	s.mu.Lock()
-	s.off += d
+	s.off, s.wasMoved = s.off+d, true
 	s.mu.Unlock()
 	if d < 0 { // miniredis counts how long they live, which is no moment
 		for _, key := range db.Keys() {
