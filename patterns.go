@@ -143,10 +143,10 @@ type Result struct {
 // While Redis is unavailable, fn isn't called. Once fn has succeeded, Idempotent waits for the result to be stored, for up to
 // the command timeout, even if ctx ends sooner. If Redis or its replicas don't confirm that, it still returns the result and
 // nil. The client then keeps the lock for up to one lease, and keeps trying to store the result until keep has passed or the client
-// is closed. So call [Client.Shutdown] before the process exits: it waits for such a result for the command timeout, and then returns
-// [ErrUncertain]. Without the lock, the client gives up if Redis refuses the write,
-// or if over 64 MiB of results are waiting. It logs an error for each result that it gives up, and a duplicate runs fn again. The
-// retries use the values of ctx, so ctx must not be a pooled context such as a *gin.Context.
+// is closed. So call [Client.Shutdown] before the process exits: it retries at once, and returns [ErrUncertain] if the result isn't
+// stored within about the command timeout. Without the lock, the client gives up if Redis refuses the write, or if over 64 MiB of
+// results are waiting. It logs an error for each result that it gives up, and a duplicate runs fn again. The retries use the values
+// of ctx, so ctx must not be a pooled context such as a *gin.Context.
 //
 // A result is never replaced. If the lock was lost and another call has stored a different result, Idempotent returns that
 // result, and logs that the work has run twice. It logs an equal result too, unless its own command got no reply and may have stored it.

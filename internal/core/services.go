@@ -74,6 +74,7 @@ type Services struct {
 	failedReleases failedReleases
 
 	releaseFoundClosed atomic.Bool // see NoteReleaseError
+	hasUnstoredResult  atomic.Bool // see NoteUnstoredResult
 
 	restarts restartWatch
 

@@ -98,6 +98,8 @@ func (s *Services) Drain(ctx context.Context, site hold.CallSite) error {
 			"call Shutdown first, and then close the go-redis client", "asked", site)
 	}
 	switch {
+	case isIdle && s.hasUnstoredResult.Load():
+		return errors.Join(failed, fmt.Errorf("%w: the result of an idempotent call may not be stored; the log has its name", errs.ErrUncertain))
 	case isIdle:
 		return failed
 	case len(left.Running) > 0:
@@ -121,6 +123,9 @@ func (s *Services) NoteReleaseError(err error) {
 		s.releaseFoundClosed.Store(true)
 	}
 }
+
+// NoteUnstoredResult makes Drain report that it has ended the retries of an idempotent call's result.
+func (s *Services) NoteUnstoredResult() { s.hasUnstoredResult.Store(true) }
 
 // errClosedFirst returns the error of a Drain whose releases can't be sent.
 func errClosedFirst(ctx context.Context) error {

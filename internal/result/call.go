@@ -151,6 +151,7 @@ func (c call) run(ctx context.Context) (Outcome, error) {
 			obj.Svc.ReleaseOrLog(ctx, c.hold)
 		}
 	}()
+	earlier := c.pendingResult() // its write may arrive just after the read, and it is then no longer pending
 	value, found, err := Load(c.hold.Context(), obj, c.hold.Owner())
 	switch {
 	case err != nil:
@@ -159,8 +160,8 @@ func (c call) run(ctx context.Context) (Outcome, error) {
 		c.watches.Announce(obj, value)
 		return Outcome{Value: value, Replayed: true}, nil
 	}
-	if outcome, found := c.replayPending(ctx); found {
-		return outcome, nil
+	if p := cmp.Or(earlier, c.pendingResult()); p != nil {
+		return c.replay(ctx, p), nil
 	} else if refusal != nil {
 		return Outcome{}, refusal
 	}

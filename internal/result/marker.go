@@ -135,24 +135,22 @@ func (c *markedCall) needsSecondRemoval(next replacement) bool {
 // retryInBackground replaces the marker unless failure, the error so far, is nil. It then releases the lock. Until then, other
 // calls see that this one is running. It returns false if the client is closed.
 func (c *markedCall) retryInBackground(ctx context.Context, next replacement, failure error) bool {
-	svc := c.lock.Object().Svc
-	isStarted := svc.Tasks.Go(func() {
+	work := func() error {
 		err := c.retryReplace(ctx, next, failure)
-		svc.ReleaseOrLog(ctx, c.hold)
+		c.lock.Object().Svc.ReleaseOrLog(ctx, c.hold)
 		if err == nil && c.needsSecondRemoval(next) {
-			err = c.retryReplace(ctx, next, c.replace(ctx, next))
+			return c.retryReplace(ctx, next, c.replace(ctx, next))
 		}
+		return err
+	}
+	return c.inBackground(failure, work, func(err error) {
 		if err != nil {
 			c.onLeft(err)
 		}
 	})
-	if !isStarted && failure != nil {
-		c.onLeft(failure)
-	}
-	return isStarted
 }
 
 // retryReplace repeats replace after the error err.
 func (c *markedCall) retryReplace(ctx context.Context, next replacement, err error) error {
-	return c.retry(err, nil, func(err error) bool { return !errors.Is(err, errSuperseded) }, func() error { return c.replace(ctx, next) })
+	return c.retry(err, func(err error) bool { return !errors.Is(err, errSuperseded) }, func() error { return c.replace(ctx, next) })
 }

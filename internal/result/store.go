@@ -10,12 +10,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/repeat"
 	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 const (
-	// storeBackoff is the least delay between attempts to store a result in the background.
-	storeBackoff = 200 * time.Millisecond
 	// maxPendingBytes bounds the results of a client that are retried without their locks. Each counts as its size plus
 	// pendingOverhead, for its goroutine.
 	maxPendingBytes = 64 << 20
@@ -68,62 +65,31 @@ func (c call) store(ctx context.Context, p *pending) (other *Outcome, err error)
 	return other, nil
 }
 
-// replayPending returns the result of an earlier call of this client that hasn't been stored yet. The caller has the lock.
-func (c call) replayPending(ctx context.Context) (_ Outcome, found bool) {
-	entry, found := c.pending.Load(c.lock.Object().RedisKey())
-	if !found {
-		return Outcome{}, false
-	}
-	p := entry.(*pending)
-	p.maybeStored.Store(true)                      // its own retries may run beside this attempt
-	if other, _ := c.store(ctx, p); other != nil { // after an error, those retries go on
-		return *other, true
-	}
-	return Outcome{Value: []byte(p.value), Replayed: true}, true
+// pendingResult returns the result of an earlier call of this client that may not be stored yet, or nil.
+func (c call) pendingResult() *pending {
+	entry, _ := c.pending.Load(c.lock.Object().RedisKey())
+	p, _ := entry.(*pending)
+	return p
 }
 
-// retry repeats attempt after the error err, for as long as mayGoOn accepts the latest error. It ends when the result would have
-// expired, or the client is closed. The delay is a fiftieth of the time so far, so a write that can never succeed is sent about
-// 500 times in a day. Once hurry is closed, the delay is the least, and the retries end after the command timeout.
-func (c call) retry(err error, hurry <-chan struct{}, mayGoOn func(error) bool, attempt func() error) error {
-	svc, start := c.lock.Object().Svc, time.Now()
-	closed, end, isHurried := svc.Tasks.Done(), start.Add(c.keep), false
-	for err != nil && mayGoOn(err) && time.Now().Before(end) {
-		if !isHurried && task.IsClosed(hurry) { // Shutdown waits while Redis replies, so these retries must not keep it waiting
-			isHurried, end = true, task.Earlier(end, time.Now().Add(svc.CommandTimeout+storeBackoff))
-		}
-		delay, wake := max(storeBackoff, time.Since(start)/50), hurry
-		if isHurried {
-			delay, wake = storeBackoff, nil
-		}
-		select {
-		case <-time.After(delay):
-		case <-wake:
-		case <-closed:
-			return err
-		}
-		err = attempt()
+// replay stores a pending result, and returns it, or another call's. The caller has the lock.
+func (c call) replay(ctx context.Context, p *pending) Outcome {
+	p.maybeStored.Store(true)                      // its own retries may run beside this attempt
+	if other, _ := c.store(ctx, p); other != nil { // after an error, those retries go on
+		return *other
 	}
-	return err
+	return Outcome{Value: []byte(p.value), Replayed: true}
 }
 
 // storeInBackground keeps trying to store a result after the error first, and releases the lock. It returns false if the client
 // is closed.
 func (c call) storeInBackground(ctx context.Context, p *pending, first error) bool {
-	svc, key := c.lock.Object().Svc, c.lock.Object().RedisKey()
-	svc.BeginRequest() // Shutdown waits for it, also once the lock is released
-	finish := func(err error) {
-		defer svc.EndRequest()
-		c.pending.CompareAndDelete(key, p)
+	return c.inBackground(first, func() error { return c.retryStore(ctx, p, first) }, func(err error) {
+		c.pending.CompareAndDelete(c.lock.Object().RedisKey(), p)
 		if err != nil {
 			c.logUnstored(first, err)
 		}
-	}
-	isStarted := svc.Tasks.Go(func() { finish(c.retryStore(ctx, p, first)) })
-	if !isStarted {
-		finish(first)
-	}
-	return isStarted
+	})
 }
 
 // retryStore keeps the lock for one lease, or for longer if the hold has a longer lease. After that it goes on only while Redis
@@ -139,7 +105,7 @@ func (c call) retryStore(ctx context.Context, p *pending, first error) (err erro
 		}
 		return !isReleased || fits && !isRefusal(err)
 	}
-	err = c.retry(first, svc.Waits.Closed, mayGoOn, func() error {
+	err = c.retry(first, mayGoOn, func() error {
 		_, err := c.store(ctx, p) // it logs the result of another call
 		return err
 	})

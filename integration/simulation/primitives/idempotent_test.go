@@ -112,6 +112,48 @@ func TestResponseOutlivesThatOfAnotherResourceWithItsKey(t *testing.T) {
 	})
 }
 
+func TestRunThatLostItsLockDoesNotGetTheResponseOfAnotherResource(t *testing.T) {
+	play(t, func(s scene) {
+		var o orders
+		post := func(prefix string) string {
+			once := must(holdfasthttp.Idempotency(s.Connect(), holdfasthttp.IdempotencyConfig{
+				Caller: func(*http.Request) string { return "alice" }, Retryable: func(status int) bool { return status >= 500 },
+			}))
+			r, w := httptest.NewRequestWithContext(s.Ctx, http.MethodPost, prefix+"/create", nil), httptest.NewRecorder()
+			r.Header.Set("Idempotency-Key", "k")
+			http.StripPrefix(prefix, once(&o)).ServeHTTP(w, r)
+			return w.Body.String()
+		}
+		o.during = func() {
+			o.during = nil
+			s.Servers[0].DB().FlushDB()
+			assert.Equal(s, "order 2", post("/payments"))
+		}
+		require.Equal(s, "order 1", post("/refunds"))
+	})
+}
+
+// endLongOutage lets a client reach Redis again once the retries of its result are far apart.
+func endLongOutage(s scene, c *holdfast.Client) {
+	time.Sleep(50 * time.Minute)
+	s.Link(c).Refuse(false)
+	time.Sleep(2 * time.Second) // go-redis dials again
+}
+
+func TestShutdownStoresAResponseAfterALongOutage(t *testing.T) {
+	play(t, func(s scene) {
+		c := s.Connect()
+		o := orders{during: func() { cutOff(s, process{c}) }}
+		require.Equal(s, "order 1", s.post(c, &o)().Body.String())
+		endLongOutage(s, c)
+		s.Ctx = s.Context()
+		retry := s.post(s.Connect(), &o)
+		require.Equal(s, http.StatusInternalServerError, retry().Code, "no retry has come yet")
+		require.NoError(s, c.Shutdown(s.Ctx))
+		require.Equal(s, "order 1", retry().Body.String())
+	})
+}
+
 func TestResultOfWorkIsReturnedIfRedisDoesNotReplyToItsStoring(t *testing.T) {
 	const notStored = "the result of an idempotent call may not be stored"
 	// charge calls Idempotent, and lets Redis stall when the function returns.
@@ -165,9 +207,8 @@ func TestResultOfWorkIsReturnedIfRedisDoesNotReplyToItsStoring(t *testing.T) {
 	})
 	longOutage := func(s scene) *holdfast.Client {
 		c := charge(s)
-		time.Sleep(20 * time.Minute) // the retries are now far apart
-		s.Link(c).Refuse(false)
-		time.Sleep(2 * time.Second) // go-redis dials again
+		endLongOutage(s, c)
+		require.Empty(s, must(s.Admin.Keys(s.Context(), "*:result").Result()), "no retry has come yet")
 		return c
 	}
 	playWithDefaultLog(t, "the same client gets the retry", 1, func(s scene) {
@@ -180,6 +221,16 @@ func TestResultOfWorkIsReturnedIfRedisDoesNotReplyToItsStoring(t *testing.T) {
 		require.NoError(s, longOutage(s).Shutdown(s.Context()))
 		s.Ctx = s.Context()
 		require.True(s, duplicate(s).Replayed)
+	})
+	playWithDefaultLog(t, "Shutdown gives up while another holder has the lock", 1, func(s scene) {
+		c := charge(s)
+		must(s.Connect().Lock("payment").Lock(s.Ctx))
+		s.Link(c).Refuse(false)
+		time.Sleep(lease)
+		began := time.Now()
+		require.ErrorIs(s, c.Shutdown(s.Context()), holdfast.ErrUncertain)
+		require.Less(s, time.Since(began), commandTimeout)
+		require.Len(s, s.logged(notStored), 1)
 	})
 	playWithDefaultLog(t, "a duplicate has run meanwhile", 1, func(s scene) {
 		c := charge(s)
@@ -226,6 +277,51 @@ func TestResultOfWorkIsReturnedIfRedisDoesNotReplyToItsStoring(t *testing.T) {
 	})
 }
 
+func TestResultIsReplayedWhileItsFirstWriteIsDelayed(t *testing.T) {
+	play(t, func(s scene) {
+		proxy, c := s.ConnectVia()
+		arrives := make(chan struct{})
+		delayed := proxy.Add(faultproxy.Rule{Match: s.sending("store.lua"), Do: faultproxy.HoldRequest(arrives), Times: 1})
+		call := func(value string) holdfast.Result {
+			return must(c.Idempotent(s.Ctx, "payment", time.Hour, func(context.Context) ([]byte, error) { return []byte(value), nil },
+				holdfast.Lease(time.Second), holdfast.Wait(time.Minute)))
+		}
+		var first sync.WaitGroup
+		defer first.Wait()
+		defer close(arrives)
+		first.Go(func() { assert.Equal(s, "first", string(call("first").Value)) })
+		<-delayed.Done()
+		require.Equal(s, holdfast.Result{Value: []byte("first"), Replayed: true}, call("second"), "it has the lock once the first lease has expired")
+	})
+}
+
+func TestResultIsReplayedIfItsWriteArrivesJustAfterTheNextRead(t *testing.T) {
+	play(t, func(s scene) {
+		proxy, c := s.ConnectVia()
+		writeArrives, readReturns := make(chan struct{}), make(chan struct{})
+		write := proxy.Add(faultproxy.Rule{Match: s.sending("store.lua"), Do: faultproxy.HoldRequest(writeArrives), Times: 1})
+		var first, second sync.WaitGroup
+		first.Go(func() {
+			must(c.Idempotent(s.Ctx, "payment", time.Hour, func(context.Context) ([]byte, error) { return nil, nil }, holdfast.Lease(time.Second)))
+		})
+		<-write.Done()
+		time.Sleep(time.Second)
+		s.Servers[0].DB().Del("payment")
+		hasLock := func(cmd []string) bool { return cmd[len(cmd)-2] != "" }
+		read := proxy.Add(faultproxy.Rule{Match: faultproxy.All(s.sending("load.lua"), hasLock), Do: faultproxy.HoldReply(readReturns), Times: 1})
+		second.Go(func() {
+			_, err := c.Idempotent(s.Ctx, "payment", time.Hour, func(context.Context) ([]byte, error) { return nil, errors.New("it runs again") })
+			assert.NoError(s, err)
+		})
+		<-read.Done()
+		s.Servers[0].DB().Del("payment") // otherwise the write is accepted only if both calls have the same holder ID
+		close(writeArrives)
+		first.Wait()
+		close(readReturns)
+		second.Wait()
+	})
+}
+
 func TestIdempotentFailsIfItsResultIsRefusedOrItsHoldHasEnded(t *testing.T) {
 	t.Parallel()
 	for _, want := range []error{holdfast.ErrDenied, holdfast.ErrLost, holdfast.ErrClosed} {
@@ -267,15 +363,26 @@ func TestCallThatFindsAnotherResultReturnsIt(t *testing.T) {
 }
 
 func TestResultIsStoredBesideDataInTheKeyOfItsLock(t *testing.T) {
-	play(t, func(s scene) {
-		c := s.Connect()
-		for _, isReplayed := range []bool{false, true} {
-			result := must(c.Idempotent(s.Ctx, "order:1", time.Hour, func(ctx context.Context) ([]byte, error) {
-				return nil, s.Admin.HSet(ctx, "order:1", "status", "paid", "item:1", "2").Err()
-			}))
-			require.Equal(s, isReplayed, result.Replayed)
-		}
-	})
+	t.Parallel()
+	for name, write := range map[string]func(s scene){
+		"a field resembles a holder": func(s scene) { s.Servers[0].DB().HSet("order:1", "item:1", "2") },
+		"the lock is gone": func(s scene) {
+			s.Servers[0].DB().Del("order:1")
+			s.Servers[0].DB().HSet("order:1", "status", "paid")
+		},
+	} {
+		playAs(t, name, func(s scene) {
+			c := s.Connect()
+			for _, isReplayed := range []bool{false, true} {
+				result, err := c.Idempotent(s.Ctx, "order:1", time.Hour, func(context.Context) ([]byte, error) {
+					write(s)
+					return nil, nil
+				})
+				require.NoError(s, err)
+				require.Equal(s, isReplayed, result.Replayed)
+			}
+		})
+	}
 }
 
 func TestIdempotentReportsTheLossThatHasCanceledItsFunction(t *testing.T) {

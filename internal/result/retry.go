@@ -1,0 +1,56 @@
+package result
+
+import (
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/task"
+)
+
+// storeBackoff is the least delay between attempts to store a result in the background.
+const storeBackoff = 200 * time.Millisecond
+
+// inBackground runs work, which retries a write after the error first, and passes its error to finish. Shutdown waits for that, and
+// reports a failure. If the client is closed, finish gets first, and inBackground returns false.
+func (c call) inBackground(first error, work func() error, finish func(error)) bool {
+	svc := c.lock.Object().Svc
+	svc.BeginRequest()
+	isStarted := svc.Tasks.Go(func() {
+		defer svc.EndRequest()
+		err := work()
+		if err != nil && task.IsClosed(svc.Waits.Closed) {
+			svc.NoteUnstoredResult()
+		}
+		finish(err)
+	})
+	if !isStarted {
+		finish(first)
+		svc.EndRequest()
+	}
+	return isStarted
+}
+
+// retry repeats attempt after the error err, for as long as mayGoOn accepts the latest error. It ends when the result would have
+// expired, or the client is closed. The delay is a fiftieth of the time so far, so a write that can never succeed is sent about
+// 500 times in a day.
+//
+// During Shutdown the delay is the least, and attempts start for only half the command timeout. Shutdown keeps waiting while
+// commands are queued, so many such retries could otherwise delay it without a bound.
+func (c call) retry(err error, mayGoOn func(error) bool, attempt func() error) error {
+	svc, start := c.lock.Object().Svc, time.Now()
+	end, shutdown := start.Add(c.keep), svc.Waits.Closed // nil once Shutdown has begun
+	for err != nil && mayGoOn(err) && time.Now().Before(end) {
+		delay := storeBackoff
+		if shutdown != nil {
+			delay = max(delay, time.Since(start)/50)
+		}
+		select {
+		case <-time.After(delay):
+		case <-shutdown:
+			end, shutdown = task.Earlier(end, time.Now().Add(svc.CommandTimeout/2)), nil
+		case <-svc.Tasks.Done():
+			return err
+		}
+		err = attempt()
+	}
+	return err
+}
