@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/holdfastui"
+	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
 type uiCmd struct {
@@ -34,7 +35,8 @@ Example:
 // Run implements the command.
 func (c *uiCmd) Run(p *program) error {
 	err := p.withClient(func(s *session) error {
-		if _, err := s.client.Waits(s.ctx); err != nil {
+		_, err := s.client.Waits(s.ctx)
+		if _, isOfNode := errors.AsType[*errs.NodeError](err); err != nil && !isOfNode { // the page shows the other nodes
 			return err
 		}
 		listener, err := net.Listen("tcp", c.Listen)

@@ -6,12 +6,15 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"strings"
 	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/inspect"
+	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
@@ -103,6 +106,19 @@ func TestUIServesOnlyThisMachine(t *testing.T) {
 		require.NoError(t, resp.Body.Close())
 		require.Equal(t, want, resp.StatusCode, host)
 	}
+	c.signal(os.Interrupt)
+	code, _, stderr := c.wait()
+	require.Zero(t, code, stderr)
+}
+
+func TestUIStartsWithoutTheClusterNodeOfTheReports(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	cluster := redistest.StartCluster(t, 3, "--cluster-require-full-coverage", "no")
+	url, down := "redis+cluster://"+strings.Join(cluster.Addrs(), ","), cluster.Owner(t, keys.Slot(inspect.ReportsName))
+	down.Kill()
+	c := startProgram(t, []string{urlVariable + "=" + url}, "ui", "--listen", "127.0.0.1:0")
+	require.Contains(t, c.line(), "http://127.0.0.1:")
 	c.signal(os.Interrupt)
 	code, _, stderr := c.wait()
 	require.Zero(t, code, stderr)
