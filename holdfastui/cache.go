@@ -1,22 +1,36 @@
 package holdfastui
 
 import (
-	"maps"
 	"strings"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/singleflight"
+
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// restFactor is how long the result of a search is reused, as a multiple of the time that the search took.
-const restFactor = 9
+// share limits the part of Redis's time that one kind of search takes.
+type share struct {
+	restFactor time.Duration // how long a result is reused, as a multiple of its cost
+	// ignoresOneDelay uses the lower cost of the last two searches, so that one late reply doesn't keep an old result on the page.
+	ignoresOneDelay bool
+}
+
+// The other two postpone the scan for names, so all three together stay within its tenth.
+var (
+	scanShare   = share{restFactor: 9}
+	rereadShare = share{restFactor: 19, ignoresOneDelay: true}
+	jobShare    = share{restFactor: 49}
+)
 
 const (
 	// spoiledRest is how long the first result that an outage has spoiled is reused. It ends before a page's next update.
 	spoiledRest = time.Second
-	// spoiledRestFactor replaces restFactor for further such results within spoiledMemory, because Redis may be overloaded.
-	spoiledRestFactor, spoiledMemory = 2, 30 * time.Second
+	// spoiledRestFactor is the rest factor if the previous result was spoiled too, because Redis may be overloaded.
+	spoiledRestFactor = 2
+	// memory is how long the cache remembers the effort of an expired result.
+	memory = 30 * time.Second
 )
 
 // cache shares the results of searches among all browsers, and so limits the load that open pages put on Redis.
@@ -24,53 +38,86 @@ type cache[T any] struct {
 	running singleflight.Group
 
 	mu      sync.Mutex
-	results map[string]cached[T]
+	results map[string]*cached[T]
+}
+
+// effort describes one search.
+type effort struct {
+	cost      time.Duration // its duration, or Redis's part of that
+	isSpoiled bool          // by an outage
 }
 
 type cached[T any] struct {
+	effort
 	value      T
 	validUntil time.Time
-	keptUntil  time.Time // later than validUntil if it is spoiled
+	latest     time.Time // the limit of postpone
 }
 
-// get returns the recent result for key, or else blocks until search has returned a new result. search also reports whether
-// an outage has spoiled that result.
-func (c *cache[T]) get(key string, search func() (value T, isSpoiled bool)) T {
+// get returns the recent result for key, or else blocks until search has returned a new result.
+func (c *cache[T]) get(key string, s share, search func() (T, effort)) T {
 	result, _, _ := c.running.Do(key, func() (any, error) { // a T has its own errors
-		previous, isKept := c.load(key)
-		start := time.Now()
-		if isKept && !start.After(previous.validUntil) {
+		previous, isValid := c.load(key)
+		if isValid {
 			return previous.value, nil
 		}
-		value, isSpoiled := search()
-		took := time.Since(start)
-		rest, memory := restFactor*took, time.Duration(0)
-		if isSpoiled && isKept {
-			rest, memory = max(spoiledRestFactor*took, spoiledRest), spoiledMemory
-		} else if isSpoiled {
-			rest, memory = spoiledRest, spoiledMemory
+		value, spent := search()
+		now, rest := time.Now(), s.rest(spent, previous.effort)
+		r := cached[T]{effort: spent, value: value, validUntil: now.Add(rest)}
+		if !spent.isSpoiled {
+			r.latest = r.validUntil.Add(rest + spent.cost) // that halves its share
 		}
-		validUntil := time.Now().Add(rest)
-		c.store(key, cached[T]{value, validUntil, validUntil.Add(memory)})
+		c.store(key, r)
 		return value, nil
 	})
 	return result.(T)
 }
 
-func (c *cache[T]) load(key string) (cached[T], bool) {
+// rest returns how long the result of a search is reused.
+func (s share) rest(spent, previous effort) time.Duration {
+	switch {
+	case spent.isSpoiled && previous.isSpoiled:
+		return max(spoiledRestFactor*spent.cost, spoiledRest)
+	case spent.isSpoiled:
+		return spoiledRest
+	case s.ignoresOneDelay:
+		return s.restFactor * min(spent.cost, previous.cost)
+	}
+	return s.restFactor * spent.cost
+}
+
+// postpone takes the cost of other work from the share s of key's search, which keeps at least half of it.
+func (c *cache[T]) postpone(key string, s share, cost time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if r, ok := c.results[key]; ok && time.Now().Before(r.validUntil) && r.latest.After(r.validUntil) {
+		r.validUntil = task.Earlier(r.validUntil.Add((s.restFactor+1)*cost), r.latest)
+	}
+}
+
+// load returns what is known of key's last search. Only a valid result has its value.
+func (c *cache[T]) load(key string) (_ cached[T], isValid bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
-	maps.DeleteFunc(c.results, func(_ string, r cached[T]) bool { return now.After(r.keptUntil) })
-	r, ok := c.results[key]
-	return r, ok
+	for other, r := range c.results {
+		if expired := now.Sub(r.validUntil); expired > memory {
+			delete(c.results, other)
+		} else if expired > 0 {
+			r.value = *new(T)
+		}
+	}
+	if r := c.results[key]; r != nil {
+		return *r, !now.After(r.validUntil)
+	}
+	return cached[T]{}, false
 }
 
 func (c *cache[T]) store(key string, r cached[T]) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.results == nil {
-		c.results = make(map[string]cached[T])
+		c.results = make(map[string]*cached[T])
 	}
-	c.results[strings.Clone(key)] = r // the server may reuse the bytes of a request
+	c.results[strings.Clone(key)] = &r // the server may reuse the bytes of a request
 }

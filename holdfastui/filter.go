@@ -1,6 +1,7 @@
 package holdfastui
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strconv"
@@ -17,8 +18,8 @@ type reading struct {
 // gap matches what stands for the middle or the end of a long name on the page. Its groups are the two forms of the hash.
 var gap = regexp.MustCompile(`…(?:([0-9a-f]{6})…|([0-9a-f]{16})$)?`)
 
-// readingsOf returns the meanings of a filter: its text as it is, and as a copy from the page with gaps or escapes. The page doesn't
-// escape backslashes or ellipses, so it can't tell which is meant.
+// readingsOf returns the meanings of a filter: its text as it is, and as a copy from the page with gaps or escapes. A name may
+// contain backslashes or ellipses itself, so it can't tell which is meant.
 func readingsOf(filter string) []reading {
 	if !strings.Contains(filter, "*") {
 		filter = "*" + filter + "*"
@@ -26,13 +27,14 @@ func readingsOf(filter string) []reading {
 	var typed, joined, unescaped reading
 	typed.parts = strings.Split(filter, "*")
 	for _, part := range typed.parts {
-		if hashes := gap.FindStringSubmatch(part); hashes != nil {
-			joined.hash, unescaped.hash = hashes[1]+hashes[2], hashes[1]+hashes[2]
+		for _, hashes := range gap.FindAllStringSubmatch(part, -1) {
+			joined.hash = cmp.Or(hashes[1]+hashes[2], joined.hash)
 		}
 		for _, piece := range gap.Split(part, -1) {
 			joined.parts, unescaped.parts = append(joined.parts, piece), append(unescaped.parts, unescape(piece))
 		}
 	}
+	unescaped.hash = joined.hash
 	return slices.CompactFunc([]reading{typed, joined, unescaped}, func(a, b reading) bool { return slices.Equal(a.parts, b.parts) })
 }
 

@@ -43,7 +43,7 @@ func (h *handler) find(ctx context.Context, name string) (holdfast.Info, error) 
 		found, s := h.search(ctx, name, literal(short[1])+"*", "*")
 		switch {
 		case found != nil:
-			return *found, nil
+			return h.current(ctx, found.Key)
 		case s.Err != nil:
 			return holdfast.Info{}, s.Err
 		case s.Incomplete:
@@ -53,8 +53,16 @@ func (h *handler) find(ctx context.Context, name string) (holdfast.Info, error) 
 	}
 	if err == nil && h.location().Mapped {
 		if found, _ := h.search(ctx, name, literal(name)); found != nil {
-			return *found, nil
+			return h.current(ctx, found.Key)
 		}
+	}
+	return info, err
+}
+
+// current inspects a key that a scan has found, because that scan may be old.
+func (h *handler) current(ctx context.Context, key string) (info holdfast.Info, err error) {
+	for info, err = range h.reader().Keys(ctx, []string{key}) {
+		break
 	}
 	return info, err
 }

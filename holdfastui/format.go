@@ -10,8 +10,15 @@ import (
 )
 
 // text escapes what isn't printable, such as characters that reverse the direction of text, and the spaces that a browser
-// would hide. Templates escape HTML.
+// would hide. Only then does it escape backslashes too, so that a filter can reverse it. Templates escape HTML.
 func text(s string) string {
+	if escapeUnprintable(s) == s {
+		return s
+	}
+	return escapeUnprintable(strings.ReplaceAll(s, `\`, `\\`))
+}
+
+func escapeUnprintable(s string) string {
 	var b []byte
 	for i, r := range s {
 		switch {

@@ -41,10 +41,10 @@ const policy = "default-src 'none'; style-src 'self'; script-src 'self'; connect
 // A filter matches any part of a name, also as the page shows that name. A filter with * must match the whole name, and * stands
 // for any text. In the table of names, "Queued clients" counts clients, and "Waiting" counts the calls that are known to wait.
 //
-// While a browser shows the page, the handler scans for names for at most a tenth of the time, for each filter in use, and once
-// more for the jobs that the filters exclude. A filter with \ or … takes up to three such scans. The handler repeats a scan that an
-// outage has spoiled at the next update, and then scans for up to a third of the time. A scan supplies the names, their order and
-// the totals. Each update reads its rows again in one batch, which browsers with the same filter and page share in the same way.
+// A scan supplies the names, their order and the totals. An update reads its rows again in batches, which browsers with the same
+// filter and page share. With a filter, a rarer scan finds the failing jobs. All this takes about a tenth of the time for each filter
+// in use, and up to a twentieth for each further page of it. A filter with \ or … counts as up to three. The handler repeats a
+// read that an outage has spoiled at the next update, and then for up to a third of the time.
 //
 // A scan stops after 3 s or 20,000 names, and a second scan with the same limits then looks only for jobs. The page
 // says if either has stopped early. It still shows up to 20 names for which the reports suggest a problem. If a cluster goes on

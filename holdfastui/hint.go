@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"time"
 
 	"github.com/holdfast-go/holdfast"
 )
@@ -29,11 +30,12 @@ type prefixSearch struct {
 // hint searches for the prefixes of other clients. wanted is the name or the filter of the page, if any.
 func (h *handler) hint(ctx context.Context, wanted string) *hint {
 	const maxPrefixes = 10
-	search := h.prefixes.get("", func() (prefixSearch, bool) {
+	search := h.prefixes.get("", scanShare, func() (prefixSearch, effort) {
+		began := time.Now()
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.maxScanTime)
 		defer cancel()
 		found, err := h.client.ReportedPrefixes(ctx)
-		return prefixSearch{found, err}, errors.Is(err, holdfast.ErrUnavailable)
+		return prefixSearch{found, err}, effort{time.Since(began), errors.Is(err, holdfast.ErrUnavailable)}
 	})
 	own, result := h.location(), &hint{Incomplete: search.err != nil}
 	if rest, ok := strings.CutPrefix(wanted, own.Prefix); ok && own.Prefix != "" {

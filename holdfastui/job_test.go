@@ -42,6 +42,22 @@ func TestBrokenJobsComeFirst(t *testing.T) {
 	require.NotContains(t, page, "broken")
 }
 
+func TestJobThatStillFailsIsShownAfterManyHaveRecovered(t *testing.T) {
+	t.Parallel()
+	c, rdb := connect(t, redistest.For(t).URL()), redistest.For(t).Client(t)
+	record := func(i int) string { return job.RecordKey(fmt.Sprintf("%s:job%02d", t.Name(), i)) }
+	for i := range 50 {
+		require.NoError(t, rdb.Set(t.Context(), record(i), fmt.Sprint(1, 1, 0, int64(1e18), 1), 0).Err())
+	}
+	h := slowMachineHandler(c)
+	require.Contains(t, get(h, "/?pattern=order"), "These are 5 of 50.")
+	keepScans(h)
+	for i := range 49 {
+		require.NoError(t, rdb.Del(t.Context(), record(i)).Err())
+	}
+	await(t, h, "/?pattern=order", "job49</a>: failing")
+}
+
 func TestBrokenJobsAreFoundBeyondTheLimitOfTheScan(t *testing.T) {
 	t.Parallel()
 	c, rdb := connect(t, redistest.For(t).URL()), redistest.For(t).Client(t)

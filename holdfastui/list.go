@@ -17,7 +17,7 @@ import (
 
 const (
 	pageSize = 100
-	// maxSuspects is how many names from the reports, and how many for each box, are read again for a page.
+	// maxSuspects is how many names from the reports are read again for a page. For each box, pageSize are.
 	maxSuspects = 20
 )
 
@@ -29,9 +29,10 @@ type list struct {
 	Oldest     *holdfast.Info // the name with the oldest hold, other than that of a leader or a job; nil if no age is known
 	Incomplete bool
 	LacksJobs  bool
-	CountedAt  time.Time // when the scan began, by this process's clock
 	ReadAt     time.Time // of the rows, by the server's clock; zero if there are none
 	missing    missing
+	// countedAt and rereadAt are when the scan and the rereads began, by this process's clock.
+	countedAt, rereadAt time.Time
 
 	Total, Deadlocked, StuckCount, Held, WaitedFor, UnknownAges int
 	Page, Pages                                                 int
@@ -43,25 +44,31 @@ func (h *handler) list(ctx context.Context, filter string, page int, all holdfas
 	readings := readingsOf(filter)
 	names, jobs := h.scanFor(ctx, readings), &scan{}
 	if filter != "" {
-		jobs = h.scanJobs(ctx)
+		jobs = h.scanJobs(ctx, readings)
 	}
 	page = min(max(page, 1), len(names.Locks)/pageSize+2) // suspects may add a page
-	return h.lists.get(fmt.Sprint(page, " ", filter), func() (*list, bool) {
-		l := &list{Incomplete: names.Incomplete, LacksJobs: names.LacksJobs || jobs.LacksJobs, CountedAt: names.Began, Page: page}
+	return h.lists.get(fmt.Sprint(page, " ", filter), rereadShare, func() (*list, effort) {
+		l := &list{Incomplete: names.Incomplete, LacksJobs: names.LacksJobs || jobs.LacksJobs, countedAt: names.Began, rereadAt: time.Now(), Page: page}
 		l.missing.add(names.Err)
-		t := table{reader: inspect.Reader{Services: core.ServicesOf(h.client)}, list: l, byKey: make(map[string]entry)}
+		l.missing.add(jobs.Err)
+		t := &table{reader: h.reader(), list: l, byKey: make(map[string]entry)}
 		t.add(jobs, entry{})
 		t.add(names, entry{isListed: true})
 		t.fill(context.WithoutCancel(ctx), readings, all)
-		return l, l.missing.Err != nil || len(l.missing.nodes) > 0
+		spent := effort{t.cost, l.missing.Err != nil || len(l.missing.nodes) > 0}
+		h.charge(readings, spent)
+		return l, spent
 	})
 }
+
+func (h *handler) reader() inspect.Reader { return inspect.Reader{Services: core.ServicesOf(h.client)} }
 
 // table builds a list.
 type table struct {
 	*list
 	reader inspect.Reader
 	byKey  map[string]entry
+	cost   time.Duration // of the rereads, without their round trips
 }
 
 type entry struct {
@@ -70,14 +77,14 @@ type entry struct {
 	isReread bool
 }
 
-func (t table) add(s *scan, e entry) {
+func (t *table) add(s *scan, e entry) {
 	for i := range s.Locks {
 		e.row = newRow(&s.Locks[i])
 		t.byKey[e.Key] = e
 	}
 }
 
-func (t table) fill(ctx context.Context, readings []reading, all holdfast.Waits) {
+func (t *table) fill(ctx context.Context, readings []reading, all holdfast.Waits) {
 	t.reread(ctx, readings, suspects(all, t.sorted()))
 	var listed []string
 	for _, e := range t.sorted() {
@@ -96,12 +103,20 @@ func (t table) fill(ctx context.Context, readings []reading, all holdfast.Waits)
 		}
 	}
 	entries := t.sorted()
+	for _, e := range entries {
+		if e.isListed && t.hasOlderHold(e.row) {
+			t.Oldest = e.Info
+		}
+	}
 	t.Stuck, t.BrokenJobs = box(entries, isStuck), box(entries, func(r row) bool { return isBrokenJob(r.Info) })
 }
 
 func isStuck(r row) bool { return r.status == statusStuck }
 
-// box returns the rows of a box above the table. Those that weren't read again are only counted, behind those that it shows.
+// isBlocked reports whether r is stuck, or may be in a deadlock.
+func isBlocked(r row) bool { return r.status >= statusPossibleDeadlock }
+
+// box returns the rows of a box above the table. Those that weren't read again are only counted behind a full box.
 func box(entries []entry, belongs func(row) bool) (current []row) {
 	const shown = 5 // as in page.html
 	var counted []row
@@ -118,14 +133,14 @@ func box(entries []entry, belongs func(row) bool) (current []row) {
 	return append(current, counted...)
 }
 
-func (t table) sorted() []entry {
+func (t *table) sorted() []entry {
 	return slices.SortedFunc(maps.Values(t.byKey), func(a, b entry) int {
 		return cmp.Or(cmp.Compare(b.status, a.status), strings.Compare(a.Name, b.Name))
 	})
 }
 
 // reread gives the keys their current state, and removes those that are unused or can't be read.
-func (t table) reread(ctx context.Context, readings []reading, keys []string) {
+func (t *table) reread(ctx context.Context, readings []reading, keys []string) {
 	keys = slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return t.byKey[key].isReread })
 	if len(keys) == 0 {
 		return
@@ -133,8 +148,10 @@ func (t table) reread(ctx context.Context, readings []reading, keys []string) {
 	for _, key := range keys {
 		delete(t.byKey, key)
 	}
+	began := time.Now()
+	defer func() { t.cost += max(time.Since(began)-2*t.reader.Services.Runner.RoundTrip(), 0) }() // the keys, and then the reports
 	for info, err := range t.reader.Keys(ctx, keys) {
-		t.missing.add(err)
+		t.missing.add(cmp.Or(err, info.ReportsErr))
 		if err == nil && !isUnused(info) && !isIdleToken(info) && (info.Kind != holdfast.KindUnknown || info.Job != nil) {
 			isListed := slices.ContainsFunc(readings, func(r reading) bool { return r.matches(info.Name) })
 			t.byKey[info.Key], t.ReadAt = entry{newRow(&info), isListed, true}, task.Later(t.ReadAt, info.At)
@@ -172,8 +189,8 @@ func suspects(all holdfast.Waits, scanned []entry) (keys []string) {
 			addReported(w.Key)
 		}
 	}
-	for _, hadProblem := range []func(row) bool{isStuck, func(r row) bool { return isBrokenJob(r.Info) }} {
-		most = len(keys) + maxSuspects
+	for _, hadProblem := range []func(row) bool{isBlocked, func(r row) bool { return isBrokenJob(r.Info) }} {
+		most = len(keys) + pageSize
 		for _, e := range scanned {
 			if hadProblem(e.row) {
 				add(e.Key)
@@ -192,9 +209,6 @@ func (l *list) count(r row) {
 	case statusStuck:
 		l.StuckCount++
 	}
-	if len(r.LongHolds) > 0 && !r.LongHolds[0].Expected && (l.Oldest == nil || r.Age() > l.Oldest.Age()) {
-		l.Oldest = r.Info
-	}
 	if r.Held() {
 		l.Held++
 	}
@@ -206,8 +220,16 @@ func (l *list) count(r row) {
 	}
 }
 
+// hasOlderHold reports whether r has an older hold than Oldest.
+func (l *list) hasOlderHold(r row) bool {
+	return len(r.LongHolds) > 0 && !r.LongHolds[0].Expected && (l.Oldest == nil || r.Age() > l.Oldest.Age())
+}
+
 // Age returns how long ago the totals were counted.
-func (l *list) Age() time.Duration { return time.Since(l.CountedAt) }
+func (l *list) Age() time.Duration { return time.Since(l.countedAt) }
+
+// RowsAge returns how long ago the rows were read.
+func (l *list) RowsAge() time.Duration { return time.Since(l.rereadAt) }
 
 // Previous returns the number of the previous page, or 0.
 func (l *list) Previous() int { return l.Page - 1 }

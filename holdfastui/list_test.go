@@ -2,6 +2,7 @@ package holdfastui
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"html"
 	"log/slog"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -101,14 +103,14 @@ func TestProblemsComeFirstHoweverManyNames(t *testing.T) {
 func TestFilterMatchesSubstringsAndPatterns(t *testing.T) {
 	t.Parallel()
 	c := connect(t, redistest.For(t).URL())
-	for _, name := range []string{"order:1001", "reorder", `a\b`, "cart4", "cart[42]", "cart ", `cart\x20`, "why?", `"q"`, "\u202e\xff\n"} {
+	for _, name := range []string{"order:1001", "reorder", `a\b`, "cart4", "cart[42]", "cart ", `cart\x20`, "why?", `"q"`, "\u202e\xff\n", `C:\temp `} {
 		lock(t, c, name)
 	}
 	h := slowMachineHandler(c)
 	for filter, want := range map[string][]string{
 		"order": {"order:1001", "reorder"}, " 100 ": {"order:1001"}, "order*": {"order:1001"}, `a\b`: {`a\b`}, `"><b>`: nil,
 		"cart[42]": {"cart[42]"}, "?": {"why?"}, "c*[*": {"cart[42]"}, "*der": {"reorder"}, `cart\x20`: {`cart\x20`, `cart\x20`},
-		`\"q\"`: {`"q"`}, `\u202e\xff\n`: {`\u202e\xff\n`},
+		`\"q\"`: {`"q"`}, `\u202e\xff\n`: {`\u202e\xff\n`}, text(`C:\temp `): {`C:\\temp\x20`},
 	} {
 		page := get(h, "/?pattern="+url.QueryEscape(filter))
 		require.Equal(t, want, listed(page), filter)
@@ -163,6 +165,54 @@ func TestLinksOfLongNamesOpenTheirLocks(t *testing.T) {
 			require.Equal(t, http.StatusNotFound, gone.Code)
 		})
 	}
+}
+
+// keepScans makes the handler reuse its scans for the rest of the test.
+func keepScans(h *handler) {
+	for _, c := range []*cache[*scan]{&h.scans, &h.jobs} {
+		for _, r := range c.results {
+			r.validUntil = time.Now().Add(redistest.Never)
+		}
+	}
+}
+
+func TestPagesAreCurrentWhileAScanIsReused(t *testing.T) {
+	t.Parallel()
+	server, name := redistest.For(t).URL(), strings.Repeat("n", 2000)
+	c := connect(t, server)
+	next := open(t, server, holdfast.WithPrefix(t.Name()+":"), holdfast.WithLabel("successor"))
+	first, gone := lock(t, c, name), lock(t, c, "gone")
+	handlers := map[string]*handler{"/": slowMachineHandler(c), "/?lock=" + url.QueryEscape(linkName(name)): slowMachineHandler(c)}
+	for target, h := range handlers {
+		require.NotContains(t, get(h, target), "successor")
+		keepScans(h)
+	}
+	require.NoError(t, errors.Join(first.Unlock(t.Context()), gone.Unlock(t.Context())))
+	lock(t, next, name)
+	lock(t, c, "later")
+	for target, h := range handlers {
+		page := await(t, h, target, `(?s).*successor.*`)[0]
+		require.NotContains(t, page, "lock=gone")
+		require.NotContains(t, page, "lock=later", "the scan is reused")
+	}
+}
+
+func TestSummaryDropsADeadlockThatHasEndedWhileAScanIsReused(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	a, b := connect(t, redistest.For(t).URL()), connect(t, redistest.For(t).URL())
+	x, y := lock(t, a, "x"), lock(t, b, "y")
+	var calls sync.WaitGroup
+	t.Cleanup(calls.Wait)
+	calls.Go(func() { _, _ = a.Lock("y").Lock(x.Context()) })
+	calls.Go(func() { _, _ = b.Lock("x").Lock(y.Context()) })
+	await(t, slowMachineHandler(a), "/", "<strong>2</strong> deadlocked")
+	h := slowMachineHandler(a)
+	require.Regexp(t, "2 deadlocked.*oldest hold", totals(get(h, "/")))
+	keepScans(h)
+	require.NoError(t, errors.Join(a.Shutdown(t.Context()), b.Shutdown(t.Context())))
+	h.client = connect(t, redistest.For(t).URL())
+	redistest.Eventually(t, func() bool { return totals(get(h, "/")) == "" }, "both names have left the totals")
 }
 
 func TestLinksOfMappedKeysOpenTheirLocks(t *testing.T) {

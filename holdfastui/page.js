@@ -58,11 +58,12 @@ function show(fresh) {
 
 async function update() {
   const offline = document.getElementById("offline"), paused = document.getElementById("paused");
+  const late = setTimeout(() => { [offline.hidden, paused.hidden] = [false, true]; }, 10000);
   try {
     if (document.hidden) {
       paused.hidden = !offline.hidden;
     } else {
-      const response = await fetch(location.href, { signal: AbortSignal.timeout(10000) });
+      const response = await fetch(location.href, { signal: AbortSignal.timeout(30000) }); // several reads may wait for a frozen node
       const fresh = new DOMParser().parseFromString(await response.text(), "text/html").querySelector("main");
       offline.hidden = fresh !== null && !response.redirected; // otherwise a login or a proxy has answered
       paused.hidden = !offline.hidden || document.querySelector("main a:active") === null; // a link that moves loses its click
@@ -73,6 +74,7 @@ async function update() {
   } catch {
     [offline.hidden, paused.hidden] = [false, true];
   }
+  clearTimeout(late);
   setTimeout(update, interval);
 }
 

@@ -32,27 +32,40 @@ type scan struct {
 // scan returns a recent search for a glob pattern. If the search stops early, a second search adds the jobs, because no
 // report points to a job that fails.
 func (h *handler) scan(ctx context.Context, pattern string) *scan {
-	return h.scans.get(pattern, func() (*scan, bool) {
+	return h.scans.get(pattern, scanShare, func() (*scan, effort) {
 		s := &scan{Began: time.Now()}
 		s.Incomplete = !h.collect(inspect.WithoutIdleTokens(ctx), pattern, s)
 		if s.Incomplete {
 			s.LacksJobs = !h.collect(inspect.WithOnlyJobs(ctx), pattern, s)
 		}
-		return s, s.isSpoiled
+		return s, s.effort()
 	})
 }
 
-// scanJobs returns a recent search for all jobs.
-func (h *handler) scanJobs(ctx context.Context) *scan {
-	return h.jobs.get("", func() (*scan, bool) {
+func (s *scan) effort() effort { return effort{time.Since(s.Began), s.isSpoiled} }
+
+// scanJobs returns a recent search for all jobs, for a page with the given readings.
+func (h *handler) scanJobs(ctx context.Context, readings []reading) *scan {
+	return h.jobs.get("", jobShare, func() (*scan, effort) {
 		s := &scan{Began: time.Now()}
 		s.LacksJobs = !h.collect(inspect.WithOnlyJobs(ctx), "*", s)
-		return s, s.isSpoiled
+		h.charge(readings, s.effort())
+		return s, s.effort()
 	})
+}
+
+// charge postpones the next scan of a filter for other work that its page has caused.
+func (h *handler) charge(readings []reading, spent effort) {
+	if !spent.isSpoiled {
+		h.scans.postpone(readings[0].pattern(), scanShare, spent.cost)
+	}
 }
 
 // scanFor returns a recent search for the readings of a filter.
 func (h *handler) scanFor(ctx context.Context, readings []reading) *scan {
+	if len(readings) == 1 && readings[0].hash == "" {
+		return h.scan(ctx, readings[0].pattern())
+	}
 	all := &scan{Began: time.Now()}
 	for _, r := range readings {
 		s := h.scan(ctx, r.pattern())

@@ -12,7 +12,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// Keys yields a snapshot or an error for each of a few main keys, which it reads in one batch.
+// Keys yields a snapshot or an error for each of a few main keys, which it reads in one batch. If the batch fails as a
+// whole, it yields one error.
 func (r Reader) Keys(ctx context.Context, keys []string) iter.Seq2[Info, error] {
 	return func(yield func(Info, error) bool) {
 		svc, start := r.Services, time.Now()
