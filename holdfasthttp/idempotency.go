@@ -66,6 +66,7 @@ const (
 //
 // If Redis fails after the handler has run, the caller still gets the handler's response, but up to the command timeout
 // later. The holdfast client keeps trying to store the response until Keep has passed or the client is closed.
+// Its Shutdown retries at once, and returns [holdfast.ErrUncertain] if that fails.
 //
 // Following [The Idempotency-Key HTTP Header Field], a request gets:
 //

@@ -17,11 +17,11 @@ type share struct {
 	ignoresOneDelay bool
 }
 
-// The other two postpone the scan for names, so all three together stay within its tenth.
+// Rereads and the scan for jobs postpone the scan for names, down to half its share. Together they take 10 to 12 % of the time.
 var (
 	scanShare   = share{restFactor: 9}
 	rereadShare = share{restFactor: 19, ignoresOneDelay: true}
-	jobShare    = share{restFactor: 49}
+	rareShare   = share{restFactor: 49} // the scans for jobs and for prefixes
 )
 
 const (
@@ -80,6 +80,8 @@ func (s share) rest(spent, previous effort) time.Duration {
 		return max(spoiledRestFactor*spent.cost, spoiledRest)
 	case spent.isSpoiled:
 		return spoiledRest
+	case s.ignoresOneDelay && previous.isSpoiled: // it may have waited for the end of that outage
+		return 0
 	case s.ignoresOneDelay:
 		return s.restFactor * min(spent.cost, previous.cost)
 	}

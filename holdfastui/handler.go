@@ -42,9 +42,10 @@ const policy = "default-src 'none'; style-src 'self'; script-src 'self'; connect
 // for any text. In the table of names, "Queued clients" counts clients, and "Waiting" counts the calls that are known to wait.
 //
 // A scan supplies the names, their order and the totals. An update reads its rows again in batches, which browsers with the same
-// filter and page share. With a filter, a rarer scan finds the failing jobs. All this takes about a tenth of the time for each filter
-// in use, and up to a twentieth for each further page of it. A filter with \ or … counts as up to three. The handler repeats a
-// read that an outage has spoiled at the next update, and then for up to a third of the time.
+// filter and page share. Rarer scans find other prefixes, and the failing jobs that a filter excludes. All this takes about a tenth of
+// the time for each filter in use, and up to a twentieth for each further page of it. So on a large database a new name can take a
+// minute to appear, and a failing job that the filter excludes almost three. A filter with \ or … counts as up to three filters. The
+// handler repeats a read that an outage has spoiled at the next update, and then for up to a third of the time.
 //
 // A scan stops after 3 s or 20,000 names, and a second scan with the same limits then looks only for jobs. The page
 // says if either has stopped early. It still shows up to 20 names for which the reports suggest a problem. If a cluster goes on
@@ -84,7 +85,7 @@ func (p page) IsBrowsing() bool { return p.List != nil && (p.Filter != "" || p.L
 
 // IsPartial reports whether the table may lack names.
 func (p page) IsPartial() bool {
-	return p.List.Incomplete || p.Missing.Err != nil || len(p.Missing.nodes) > 0
+	return p.List.Incomplete || p.Missing.hasNames()
 }
 
 // AsOf returns when the oldest part of the page was read, by the server's clock. It is zero if nothing was.

@@ -30,7 +30,7 @@ type prefixSearch struct {
 // hint searches for the prefixes of other clients. wanted is the name or the filter of the page, if any.
 func (h *handler) hint(ctx context.Context, wanted string) *hint {
 	const maxPrefixes = 10
-	search := h.prefixes.get("", scanShare, func() (prefixSearch, effort) {
+	search := h.prefixes.get("", rareShare, func() (prefixSearch, effort) {
 		began := time.Now()
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.maxScanTime)
 		defer cancel()

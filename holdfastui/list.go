@@ -39,7 +39,7 @@ type list struct {
 }
 
 // list returns the given page of the names that match filter, the problems first. A scan supplies the names, their order and the
-// totals. It can be half a minute old, so whatever the page shows of a name is read again.
+// totals. It can be a minute old, so whatever the page shows of a name is read again.
 func (h *handler) list(ctx context.Context, filter string, page int, all holdfast.Waits) *list {
 	readings := readingsOf(filter)
 	names, jobs := h.scanFor(ctx, readings), &scan{}
@@ -50,12 +50,12 @@ func (h *handler) list(ctx context.Context, filter string, page int, all holdfas
 	return h.lists.get(fmt.Sprint(page, " ", filter), rereadShare, func() (*list, effort) {
 		l := &list{Incomplete: names.Incomplete, LacksJobs: names.LacksJobs || jobs.LacksJobs, countedAt: names.Began, rereadAt: time.Now(), Page: page}
 		l.missing.add(names.Err)
-		l.missing.add(jobs.Err)
+		l.missing.addOfDetails(jobs.Err)
 		t := &table{reader: h.reader(), list: l, byKey: make(map[string]entry)}
 		t.add(jobs, entry{})
 		t.add(names, entry{isListed: true})
 		t.fill(context.WithoutCancel(ctx), readings, all)
-		spent := effort{t.cost, l.missing.Err != nil || len(l.missing.nodes) > 0}
+		spent := effort{t.cost, l.missing.hasNames() || t.lacksAges}
 		h.charge(readings, spent)
 		return l, spent
 	})
@@ -66,9 +66,10 @@ func (h *handler) reader() inspect.Reader { return inspect.Reader{Services: core
 // table builds a list.
 type table struct {
 	*list
-	reader inspect.Reader
-	byKey  map[string]entry
-	cost   time.Duration // of the rereads, without their round trips
+	reader    inspect.Reader
+	byKey     map[string]entry
+	cost      time.Duration // of the rereads, less an estimate of their round trips
+	lacksAges bool          // a reread couldn't read the reports
 }
 
 type entry struct {
@@ -87,7 +88,8 @@ func (t *table) add(s *scan, e entry) {
 func (t *table) fill(ctx context.Context, readings []reading, all holdfast.Waits) {
 	t.reread(ctx, readings, suspects(all, t.sorted()))
 	var listed []string
-	for _, e := range t.sorted() {
+	counted := t.sorted()
+	for _, e := range counted {
 		if e.isListed {
 			t.count(e.row)
 			listed = append(listed, e.Key)
@@ -96,25 +98,39 @@ func (t *table) fill(ctx context.Context, readings []reading, all holdfast.Waits
 	t.Pages = max((len(listed)+pageSize-1)/pageSize, 1)
 	t.Page = min(t.Page, t.Pages)
 	shown := listed[(t.Page-1)*pageSize : min(t.Page*pageSize, len(listed))]
-	t.reread(ctx, readings, shown)
+	if oldest := oldestHold(counted); oldest != nil && !slices.Contains(shown, oldest.Key) {
+		t.reread(ctx, readings, append(slices.Clip(shown), oldest.Key))
+	} else {
+		t.reread(ctx, readings, shown)
+	}
 	for _, key := range shown {
 		if e, isInUse := t.byKey[key]; isInUse {
 			t.Rows = append(t.Rows, e.row)
 		}
 	}
 	entries := t.sorted()
-	for _, e := range entries {
-		if e.isListed && t.hasOlderHold(e.row) {
-			t.Oldest = e.Info
-		}
-	}
-	t.Stuck, t.BrokenJobs = box(entries, isStuck), box(entries, func(r row) bool { return isBrokenJob(r.Info) })
+	t.Oldest = oldestHold(entries)
+	t.Stuck, t.BrokenJobs = box(entries, isStuck), box(entries, hasBrokenJob)
 }
 
 func isStuck(r row) bool { return r.status == statusStuck }
 
-// isBlocked reports whether r is stuck, or may be in a deadlock.
-func isBlocked(r row) bool { return r.status >= statusPossibleDeadlock }
+func isInCycle(r row) bool { return len(r.Deadlocks) > 0 }
+
+func hasBrokenJob(r row) bool { return isBrokenJob(r.Info) }
+
+// oldestHold returns the listed name with the oldest hold that isn't expected, or nil. Ages don't compare, because some are from the scan.
+func oldestHold(entries []entry) (oldest *holdfast.Info) {
+	for _, e := range entries {
+		if !e.isListed || len(e.LongHolds) == 0 || e.LongHolds[0].Expected {
+			continue
+		}
+		if oldest == nil || e.LongHolds[0].Since.Before(oldest.LongHolds[0].Since) {
+			oldest = e.Info
+		}
+	}
+	return oldest
+}
 
 // box returns the rows of a box above the table. Those that weren't read again are only counted behind a full box.
 func box(entries []entry, belongs func(row) bool) (current []row) {
@@ -151,7 +167,9 @@ func (t *table) reread(ctx context.Context, readings []reading, keys []string) {
 	began := time.Now()
 	defer func() { t.cost += max(time.Since(began)-2*t.reader.Services.Runner.RoundTrip(), 0) }() // the keys, and then the reports
 	for info, err := range t.reader.Keys(ctx, keys) {
-		t.missing.add(cmp.Or(err, info.ReportsErr))
+		t.missing.add(err)
+		t.missing.addOfDetails(info.ReportsErr)
+		t.lacksAges = t.lacksAges || info.ReportsErr != nil
 		if err == nil && !isUnused(info) && !isIdleToken(info) && (info.Kind != holdfast.KindUnknown || info.Job != nil) {
 			isListed := slices.ContainsFunc(readings, func(r reading) bool { return r.matches(info.Name) })
 			t.byKey[info.Key], t.ReadAt = entry{newRow(&info), isListed, true}, task.Later(t.ReadAt, info.At)
@@ -189,7 +207,7 @@ func suspects(all holdfast.Waits, scanned []entry) (keys []string) {
 			addReported(w.Key)
 		}
 	}
-	for _, hadProblem := range []func(row) bool{isBlocked, func(r row) bool { return isBrokenJob(r.Info) }} {
+	for _, hadProblem := range []func(row) bool{isInCycle, isStuck, hasBrokenJob} {
 		most = len(keys) + pageSize
 		for _, e := range scanned {
 			if hadProblem(e.row) {
@@ -218,11 +236,6 @@ func (l *list) count(r row) {
 	if r.AgeUnknown() {
 		l.UnknownAges++
 	}
-}
-
-// hasOlderHold reports whether r has an older hold than Oldest.
-func (l *list) hasOlderHold(r row) bool {
-	return len(r.LongHolds) > 0 && !r.LongHolds[0].Expected && (l.Oldest == nil || r.Age() > l.Oldest.Age())
 }
 
 // Age returns how long ago the totals were counted.

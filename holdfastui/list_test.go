@@ -171,7 +171,9 @@ func TestLinksOfLongNamesOpenTheirLocks(t *testing.T) {
 func keepScans(h *handler) {
 	for _, c := range []*cache[*scan]{&h.scans, &h.jobs} {
 		for _, r := range c.results {
-			r.validUntil = time.Now().Add(redistest.Never)
+			if r.value != nil {
+				r.validUntil = time.Now().Add(redistest.Never)
+			}
 		}
 	}
 }
@@ -206,13 +208,53 @@ func TestSummaryDropsADeadlockThatHasEndedWhileAScanIsReused(t *testing.T) {
 	t.Cleanup(calls.Wait)
 	calls.Go(func() { _, _ = a.Lock("y").Lock(x.Context()) })
 	calls.Go(func() { _, _ = b.Lock("x").Lock(y.Context()) })
-	await(t, slowMachineHandler(a), "/", "<strong>2</strong> deadlocked")
-	h := slowMachineHandler(a)
-	require.Regexp(t, "2 deadlocked.*oldest hold", totals(get(h, "/")))
-	keepScans(h)
+	h := awaitScan(t, connect(t, redistest.For(t).URL()), "/", "2 deadlocked")
 	require.NoError(t, errors.Join(a.Shutdown(t.Context()), b.Shutdown(t.Context())))
-	h.client = connect(t, redistest.For(t).URL())
-	redistest.Eventually(t, func() bool { return totals(get(h, "/")) == "" }, "both names have left the totals")
+	await(t, h, "/", "Nothing is held")
+}
+
+// awaitScan returns a handler whose first page has a text in its totals, and which keeps the scan of that page.
+func awaitScan(t *testing.T, c *holdfast.Client, target, total string) (h *handler) {
+	t.Helper()
+	redistest.Eventually(t, func() bool {
+		h = slowMachineHandler(c)
+		page := get(h, target)
+		return strings.Contains(totals(page), total) && !strings.Contains(page, "error") && !strings.Contains(page, "is unknown for")
+	}, "the totals never have %q", total)
+	keepScans(h)
+	return h
+}
+
+func TestOldestHoldOfAnotherPageIsCurrentWhileAScanIsReused(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	c := connect(t, redistest.For(t).URL())
+	oldest := lock(t, c, "z")
+	awaitScan(t, c, "/", "oldest hold: z")
+	for i := range pageSize {
+		lock(t, c, fmt.Sprint("n", i))
+	}
+	h := awaitScan(t, c, "/", "101 names 0 waited for 101 held")
+	await(t, h, "/", `oldest hold: <a [^>]*>z<`)
+	require.NoError(t, oldest.Unlock(t.Context()))
+	await(t, h, "/", `oldest hold: <a [^>]*>n`)
+}
+
+func TestScanForJobsPostponesThatOfTheFilter(t *testing.T) {
+	t.Parallel()
+	h, until := slowMachineHandler(connect(t, redistest.For(t).URL())), time.Now().Add(redistest.Never)
+	h.scans.store("*n*", cached[*scan]{value: &scan{}, validUntil: until, latest: until.Add(redistest.Never)})
+	require.Contains(t, get(h, "/?pattern=n"), "No name in use matches")
+	require.True(t, h.scans.results["*n*"].validUntil.After(until))
+}
+
+func TestFailedScanForJobsIsShownButLeavesTheTableComplete(t *testing.T) {
+	t.Parallel()
+	h := slowMachineHandler(connect(t, redistest.For(t).URL()))
+	h.jobs.store("", cached[*scan]{value: &scan{Err: errors.New("refused")}, validUntil: time.Now().Add(redistest.Never)})
+	page := get(h, "/?pattern=n")
+	require.Contains(t, page, "failing jobs may be missing: refused")
+	require.Contains(t, page, "No name in use matches")
 }
 
 func TestLinksOfMappedKeysOpenTheirLocks(t *testing.T) {

@@ -14,6 +14,8 @@ type missing struct {
 	nodes []string // of a cluster, which are unavailable
 	Waits bool     // the reports can't be read
 	Err   error    // the first other error
+	// DetailsErr is the first error that has cost ages or the failing jobs, but no name.
+	DetailsErr error
 }
 
 // add notes err, which may be nil, and reports whether it concerns only some nodes of a cluster.
@@ -26,6 +28,18 @@ func (m *missing) add(err error) (isOfNodes bool) {
 	m.nodes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(m.nodes, failure.Addrs))))
 	return true
 }
+
+// addOfDetails is add for an error that costs no name, unless it shows that a node is unavailable.
+func (m *missing) addOfDetails(err error) {
+	if _, isOfNodes := errors.AsType[*errs.NodeError](err); isOfNodes {
+		m.add(err)
+	} else {
+		m.DetailsErr = cmp.Or(m.DetailsErr, err)
+	}
+}
+
+// hasNames reports whether names may be among what is missing.
+func (m missing) hasNames() bool { return m.Err != nil || len(m.nodes) > 0 }
 
 // Sentence says what is missing because of nodes, or is empty.
 func (m missing) Sentence() string {

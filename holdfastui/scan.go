@@ -46,7 +46,7 @@ func (s *scan) effort() effort { return effort{time.Since(s.Began), s.isSpoiled}
 
 // scanJobs returns a recent search for all jobs, for a page with the given readings.
 func (h *handler) scanJobs(ctx context.Context, readings []reading) *scan {
-	return h.jobs.get("", jobShare, func() (*scan, effort) {
+	return h.jobs.get("", rareShare, func() (*scan, effort) {
 		s := &scan{Began: time.Now()}
 		s.LacksJobs = !h.collect(inspect.WithOnlyJobs(ctx), "*", s)
 		h.charge(readings, s.effort())
@@ -63,7 +63,7 @@ func (h *handler) charge(readings []reading, spent effort) {
 
 // scanFor returns a recent search for the readings of a filter.
 func (h *handler) scanFor(ctx context.Context, readings []reading) *scan {
-	if len(readings) == 1 && readings[0].hash == "" {
+	if len(readings) == 1 {
 		return h.scan(ctx, readings[0].pattern())
 	}
 	all := &scan{Began: time.Now()}

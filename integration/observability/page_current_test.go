@@ -48,7 +48,7 @@ func awaitUpdate(b *browser) {
 	b.await(`document.querySelector("time").innerText != asOf`)
 }
 
-// A scan is reused for nine times as long as it took. TestPagesAreCurrentWhileAScanIsReused in holdfastui also covers a machine that
+// A scan is reused for at least nine times as long as it took. TestPagesAreCurrentWhileAScanIsReused in holdfastui also covers a machine that
 // is too slow for that.
 func TestRowsAreCurrentWhileAScanIsReused(t *testing.T) {
 	t.Parallel()

@@ -99,7 +99,7 @@ func (s *Services) Drain(ctx context.Context, site hold.CallSite) error {
 	}
 	switch {
 	case isIdle && s.hasUnstoredResult.Load():
-		return errors.Join(failed, fmt.Errorf("%w: the result of an idempotent call may not be stored; the log has its name", errs.ErrUncertain))
+		return errors.Join(failed, fmt.Errorf("%w: the outcome of an idempotent call may not be stored; the log has its name", errs.ErrUncertain))
 	case isIdle:
 		return failed
 	case len(left.Running) > 0:

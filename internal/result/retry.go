@@ -33,11 +33,11 @@ func (c call) inBackground(first error, work func() error, finish func(error)) b
 // expired, or the client is closed. The delay is a fiftieth of the time so far, so a write that can never succeed is sent about
 // 500 times in a day.
 //
-// During Shutdown the delay is the least, and attempts start for only half the command timeout. Shutdown keeps waiting while
+// During Shutdown the delay is the least, and the retries end after about half the command timeout. Shutdown keeps waiting while
 // commands are queued, so many such retries could otherwise delay it without a bound.
 func (c call) retry(err error, mayGoOn func(error) bool, attempt func() error) error {
 	svc, start := c.lock.Object().Svc, time.Now()
-	end, shutdown := start.Add(c.keep), svc.Waits.Closed // nil once Shutdown has begun
+	end, shutdown := start.Add(c.keep), svc.Waits.Closed // nil once Shutdown or Close has begun
 	for err != nil && mayGoOn(err) && time.Now().Before(end) {
 		delay := storeBackoff
 		if shutdown != nil {
