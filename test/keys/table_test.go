@@ -30,17 +30,17 @@ func readTable(t *testing.T) (rows []row) {
 	t.Helper()
 	text, err := os.ReadFile(page)
 	require.NoError(t, err)
-	_, body, found := strings.Cut(string(text), "|---|---|---|---|---|\n")
-	require.True(t, found, "%s has no table with five columns", page)
+	_, body, found := strings.Cut(string(text), "|---|---|---|---|\n")
+	require.True(t, found, "%s has no table with four columns", page)
 	body, _, _ = strings.Cut(body, "\n\n")
 	for line := range strings.Lines(body) {
 		cells := strings.Split(strings.Trim(line, "| \n"), " | ")
-		require.Len(t, cells, 5, line)
+		require.Len(t, cells, 4, line)
 		keys := codeSpan.FindAllStringSubmatch(cells[1], -1)
 		require.NotEmpty(t, keys, line)
 		for writer := range strings.SplitSeq(strings.ReplaceAll(cells[0], "`", ""), ", ") {
 			for _, key := range keys {
-				rows = append(rows, row{writer, key[1], cells[2], !strings.HasPrefix(cells[4], "**No expiry**"), line})
+				rows = append(rows, row{writer, key[1], cells[2], !strings.HasPrefix(cells[3], "**No expiry**"), line})
 			}
 		}
 	}
