@@ -49,6 +49,7 @@ func TestOneLateReplyDoesNotKeepOldRows(t *testing.T) {
 		}
 		const fast, slow = time.Millisecond, 900 * time.Millisecond
 		require.Equal(t, []int{1, 2, 3, 4, 5, 5}, []int{update(fast), update(slow), update(fast), update(slow), update(slow), update(slow)})
+		require.Zero(t, rereadShare.rest(effort{cost: slow}, effort{slow, true}), "the first read after an outage")
 	})
 }
 

@@ -44,8 +44,8 @@ const policy = "default-src 'none'; style-src 'self'; script-src 'self'; connect
 // A scan supplies the names, their order and the totals. An update reads its rows again in batches, which browsers with the same
 // filter and page share. Rarer scans find other prefixes, and the failing jobs that a filter excludes. All this takes about a tenth of
 // the time for each filter in use, and up to a twentieth for each further page of it. So on a large database a new name can take a
-// minute to appear, and a failing job that the filter excludes almost three. A filter with \ or … counts as up to three filters. The
-// handler repeats a read that an outage has spoiled at the next update, and then for up to a third of the time.
+// minute or two to appear, and a failing job that the filter excludes almost three. A filter with \ or … counts as up to three filters.
+// The handler repeats a read that an outage has spoiled at the next update, and then for up to a third of the time.
 //
 // A scan stops after 3 s or 20,000 names, and a second scan with the same limits then looks only for jobs. The page
 // says if either has stopped early. It still shows up to 20 names for which the reports suggest a problem. If a cluster goes on

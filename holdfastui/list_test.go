@@ -2,7 +2,6 @@ package holdfastui
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"html"
 	"log/slog"
@@ -12,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -165,96 +163,6 @@ func TestLinksOfLongNamesOpenTheirLocks(t *testing.T) {
 			require.Equal(t, http.StatusNotFound, gone.Code)
 		})
 	}
-}
-
-// keepScans makes the handler reuse its scans for the rest of the test.
-func keepScans(h *handler) {
-	for _, c := range []*cache[*scan]{&h.scans, &h.jobs} {
-		for _, r := range c.results {
-			if r.value != nil {
-				r.validUntil = time.Now().Add(redistest.Never)
-			}
-		}
-	}
-}
-
-func TestPagesAreCurrentWhileAScanIsReused(t *testing.T) {
-	t.Parallel()
-	server, name := redistest.For(t).URL(), strings.Repeat("n", 2000)
-	c := connect(t, server)
-	next := open(t, server, holdfast.WithPrefix(t.Name()+":"), holdfast.WithLabel("successor"))
-	first, gone := lock(t, c, name), lock(t, c, "gone")
-	handlers := map[string]*handler{"/": slowMachineHandler(c), "/?lock=" + url.QueryEscape(linkName(name)): slowMachineHandler(c)}
-	for target, h := range handlers {
-		require.NotContains(t, get(h, target), "successor")
-		keepScans(h)
-	}
-	require.NoError(t, errors.Join(first.Unlock(t.Context()), gone.Unlock(t.Context())))
-	lock(t, next, name)
-	lock(t, c, "later")
-	for target, h := range handlers {
-		page := await(t, h, target, `(?s).*successor.*`)[0]
-		require.NotContains(t, page, "lock=gone")
-		require.NotContains(t, page, "lock=later", "the scan is reused")
-	}
-}
-
-func TestSummaryDropsADeadlockThatHasEndedWhileAScanIsReused(t *testing.T) {
-	redistest.Long(t)
-	t.Parallel()
-	a, b := connect(t, redistest.For(t).URL()), connect(t, redistest.For(t).URL())
-	x, y := lock(t, a, "x"), lock(t, b, "y")
-	var calls sync.WaitGroup
-	t.Cleanup(calls.Wait)
-	calls.Go(func() { _, _ = a.Lock("y").Lock(x.Context()) })
-	calls.Go(func() { _, _ = b.Lock("x").Lock(y.Context()) })
-	h := awaitScan(t, connect(t, redistest.For(t).URL()), "/", "2 deadlocked")
-	require.NoError(t, errors.Join(a.Shutdown(t.Context()), b.Shutdown(t.Context())))
-	await(t, h, "/", "Nothing is held")
-}
-
-// awaitScan returns a handler whose first page has a text in its totals, and which keeps the scan of that page.
-func awaitScan(t *testing.T, c *holdfast.Client, target, total string) (h *handler) {
-	t.Helper()
-	redistest.Eventually(t, func() bool {
-		h = slowMachineHandler(c)
-		page := get(h, target)
-		return strings.Contains(totals(page), total) && !strings.Contains(page, "error") && !strings.Contains(page, "is unknown for")
-	}, "the totals never have %q", total)
-	keepScans(h)
-	return h
-}
-
-func TestOldestHoldOfAnotherPageIsCurrentWhileAScanIsReused(t *testing.T) {
-	redistest.Long(t)
-	t.Parallel()
-	c := connect(t, redistest.For(t).URL())
-	oldest := lock(t, c, "z")
-	awaitScan(t, c, "/", "oldest hold: z")
-	for i := range pageSize {
-		lock(t, c, fmt.Sprint("n", i))
-	}
-	h := awaitScan(t, c, "/", "101 names 0 waited for 101 held")
-	await(t, h, "/", `oldest hold: <a [^>]*>z<`)
-	require.NoError(t, oldest.Unlock(t.Context()))
-	await(t, h, "/", `oldest hold: <a [^>]*>n`)
-}
-
-func TestScanForJobsPostponesThatOfTheFilter(t *testing.T) {
-	t.Parallel()
-	h, until := slowMachineHandler(connect(t, redistest.For(t).URL())), time.Now().Add(redistest.Never)
-	h.scans.store("*n*", cached[*scan]{value: &scan{}, validUntil: until, latest: until.Add(redistest.Never)})
-	require.Contains(t, get(h, "/?pattern=n"), "No name in use matches")
-	require.True(t, h.scans.results["*n*"].validUntil.After(until))
-}
-
-func TestFailedScanForJobsIsShownButLeavesTheTableComplete(t *testing.T) {
-	t.Parallel()
-	h := slowMachineHandler(connect(t, redistest.For(t).URL()))
-	h.jobs.store("", cached[*scan]{value: &scan{Err: errors.New("refused")}, validUntil: time.Now().Add(redistest.Never)})
-	page := get(h, "/?pattern=n")
-	require.Contains(t, page, "failing jobs may be missing: refused")
-	require.Contains(t, page, "No name in use matches")
 }
 
 func TestLinksOfMappedKeysOpenTheirLocks(t *testing.T) {

@@ -1,0 +1,169 @@
+package holdfastui
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/inspect"
+	"github.com/holdfast-go/holdfast/internal/task"
+)
+
+// table builds a list.
+type table struct {
+	*list
+	reader    inspect.Reader
+	byKey     map[string]entry
+	cost      time.Duration // of the rereads, less an estimate of their round trips
+	lacksAges bool          // a reread couldn't read the reports
+}
+
+type entry struct {
+	row
+	isListed bool // it matches the filter
+	isReread bool
+}
+
+func (t *table) add(s *scan, e entry) {
+	for i := range s.Locks {
+		e.row = newRow(&s.Locks[i])
+		t.byKey[e.Key] = e
+	}
+}
+
+func (t *table) fill(ctx context.Context, readings []reading, all holdfast.Waits) {
+	t.reread(ctx, readings, suspects(all, t.sorted()))
+	var listed []string
+	counted := t.sorted()
+	for _, e := range counted {
+		if e.isListed {
+			t.count(e.row)
+			listed = append(listed, e.Key)
+		}
+	}
+	t.Pages = max((len(listed)+pageSize-1)/pageSize, 1)
+	t.Page = min(t.Page, t.Pages)
+	shown := listed[(t.Page-1)*pageSize : min(t.Page*pageSize, len(listed))]
+	keys, oldest := slices.Clone(shown), byOldestHold(counted)
+	for _, e := range oldest[:min(len(oldest), maxSuspects)] {
+		if !slices.Contains(shown, e.Key) {
+			keys = append(keys, e.Key)
+		}
+	}
+	t.reread(ctx, readings, keys)
+	for _, key := range shown {
+		if e, isInUse := t.byKey[key]; isInUse {
+			t.Rows = append(t.Rows, e.row)
+		}
+	}
+	entries := t.sorted()
+	oldest = byOldestHold(entries)
+	if i := slices.IndexFunc(oldest, func(e entry) bool { return e.isReread }); i >= 0 {
+		t.Oldest = oldest[i].Info
+	}
+	t.Stuck, t.BrokenJobs = box(entries, isStuck), box(entries, hasBrokenJob)
+}
+
+func isStuck(r row) bool { return r.status == statusStuck }
+
+func isInCycle(r row) bool { return len(r.Deadlocks) > 0 }
+
+func hasBrokenJob(r row) bool { return isBrokenJob(r.Info) }
+
+// byOldestHold returns the listed names with a hold that isn't expected, the oldest first. Ages don't compare, because some are
+// from the scan.
+func byOldestHold(entries []entry) []entry {
+	held := slices.DeleteFunc(slices.Clone(entries), func(e entry) bool { return !e.isListed || len(e.LongHolds) == 0 || e.LongHolds[0].Expected })
+	slices.SortStableFunc(held, func(a, b entry) int { return a.LongHolds[0].Since.Compare(b.LongHolds[0].Since) })
+	return held
+}
+
+// box returns the rows of a box above the table. Those that weren't read again are only counted behind a full box.
+func box(entries []entry, belongs func(row) bool) (current []row) {
+	const shown = 5 // as in page.html
+	var counted []row
+	for _, e := range entries {
+		if belongs(e.row) && e.isReread {
+			current = append(current, e.row)
+		} else if belongs(e.row) {
+			counted = append(counted, e.row)
+		}
+	}
+	if len(current) < shown {
+		return current
+	}
+	return append(current, counted...)
+}
+
+func (t *table) sorted() []entry {
+	return slices.SortedFunc(maps.Values(t.byKey), func(a, b entry) int {
+		return cmp.Or(cmp.Compare(b.status, a.status), strings.Compare(a.Name, b.Name))
+	})
+}
+
+// reread gives the keys their current state, and removes those that are unused or can't be read.
+func (t *table) reread(ctx context.Context, readings []reading, keys []string) {
+	keys = slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return t.byKey[key].isReread })
+	if len(keys) == 0 {
+		return
+	}
+	for _, key := range keys {
+		delete(t.byKey, key)
+	}
+	began := time.Now()
+	defer func() { t.cost += max(time.Since(began)-2*t.reader.Services.Runner.RoundTrip(), 0) }() // the keys, and then the reports
+	for info, err := range t.reader.Keys(ctx, keys) {
+		t.missing.add(err)
+		t.missing.addOfDetails(info.ReportsErr)
+		t.lacksAges = t.lacksAges || info.ReportsErr != nil
+		if err == nil && !isUnused(info) && !isIdleToken(info) && (info.Kind != holdfast.KindUnknown || info.Job != nil) {
+			isListed := slices.ContainsFunc(readings, func(r reading) bool { return r.matches(info.Name) })
+			t.byKey[info.Key], t.ReadAt = entry{newRow(&info), isListed, true}, task.Later(t.ReadAt, info.At)
+		}
+	}
+}
+
+// suspects returns the keys that are in a cycle, are waited for behind an old hold, or had a problem in the scan. The page
+// doesn't depend on the scan for them.
+func suspects(all holdfast.Waits, scanned []entry) (keys []string) {
+	most := maxSuspects
+	add := func(key string) {
+		if len(keys) < most && !slices.Contains(keys, key) {
+			keys = append(keys, key)
+		}
+	}
+	addReported := func(key string) {
+		if !abbreviation.MatchString(key) { // a search for each would delay the page without a bound
+			add(key)
+		}
+	}
+	for _, d := range all.Deadlocks {
+		for _, w := range d.Steps {
+			addReported(w.Key)
+		}
+	}
+	isOld := func(c inspect.Call) bool { return !c.Expected && c.Age > inspect.StalledAfter }
+	for _, w := range all.Waits {
+		if len(w.BlockedBy) > 0 && isOld(w.BlockedBy[0].Call) {
+			addReported(w.Key)
+		}
+	}
+	for _, w := range all.Waits { // after those, because a long queue may be moving
+		if isOld(w.Call) {
+			addReported(w.Key)
+		}
+	}
+	for _, hadProblem := range []func(row) bool{isInCycle, isStuck, hasBrokenJob} {
+		most = len(keys) + pageSize
+		for _, e := range scanned {
+			if hadProblem(e.row) {
+				add(e.Key)
+			}
+		}
+	}
+	return keys
+}
