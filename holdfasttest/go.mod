@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/alicebob/miniredis/v2 v2.41.0
-	github.com/holdfast-go/holdfast v0.0.0-20270105185559-d6b9e54e7199
+	github.com/holdfast-go/holdfast v0.0.0-20270105210625-d97fb80e7d4b
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/stretchr/testify v1.12.1
 	go.uber.org/goleak v1.3.0
