@@ -22,7 +22,7 @@ type list struct {
 	Rows       []row
 	Stuck      []row          // of all pages, and also names that the filter excludes
 	BrokenJobs []row          // likewise
-	Oldest     *holdfast.Info // the name with the oldest hold, other than that of a leader or a job; nil if no age is known
+	Oldest     *holdfast.Info // the name with the oldest hold, other than that of a leader or a job; nil if it is unknown, or wasn't read again
 	Incomplete bool
 	LacksJobs  bool
 	ReadAt     time.Time // of the rows, by the server's clock; zero if there are none

@@ -61,9 +61,8 @@ func (t *table) fill(ctx context.Context, readings []reading, all holdfast.Waits
 		}
 	}
 	entries := t.sorted()
-	oldest = byOldestHold(entries)
-	if i := slices.IndexFunc(oldest, func(e entry) bool { return e.isReread }); i >= 0 {
-		t.Oldest = oldest[i].Info
+	if oldest = byOldestHold(entries); len(oldest) > 0 && oldest[0].isReread {
+		t.Oldest = oldest[0].Info
 	}
 	t.Stuck, t.BrokenJobs = box(entries, isStuck), box(entries, hasBrokenJob)
 }
