@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/holdfastui"
-	"github.com/holdfast-go/holdfast/internal/errs"
 )
 
 type uiCmd struct {
@@ -32,11 +31,19 @@ Example:
   holdfast ui --prefix app:`
 }
 
+// nodeError is the failure of some nodes of a cluster, while the others may work.
+type nodeError interface {
+	error
+	Nodes() []string
+}
+
 // Run implements the command.
 func (c *uiCmd) Run(p *program) error {
 	err := p.withClient(func(s *session) error {
 		_, err := s.client.Waits(s.ctx)
-		if _, isOfNode := errors.AsType[*errs.NodeError](err); err != nil && !isOfNode { // the page shows the other nodes
+		if failure, isOfNodes := errors.AsType[nodeError](err); isOfNodes {
+			p.warnf("the cluster node %s is unavailable, so the page shows no waits", escape(strings.Join(failure.Nodes(), " and ")))
+		} else if err != nil {
 			return err
 		}
 		listener, err := net.Listen("tcp", c.Listen)

@@ -122,6 +122,7 @@ func TestUIStartsWithoutTheClusterNodeOfTheReports(t *testing.T) {
 	c.signal(os.Interrupt)
 	code, _, stderr := c.wait()
 	require.Zero(t, code, stderr)
+	require.Contains(t, stderr, "node "+down.Addr()+" is unavailable")
 }
 
 func TestAtMostEndsTheCommandAndReleases(t *testing.T) {
