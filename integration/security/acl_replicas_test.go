@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-const replicasRow = "always, for replicas"
+const replicasRow = "always, for replicas and restarts"
 
 func TestACLWithReplicasNeedsWait(t *testing.T) {
 	rows := documented(t)
