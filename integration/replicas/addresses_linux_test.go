@@ -238,8 +238,8 @@ func TestClientsThatStartDuringAPartition(t *testing.T) {
 	}
 }
 
+// It runs alone, because it compares single calls, which the load of the other tests would delay unevenly.
 func TestFirstGrantOfANewClient(t *testing.T) {
-	t.Parallel()
 	type state struct {
 		kind    topology.Kind
 		timeout time.Duration // of the servers
