@@ -261,7 +261,7 @@ func TestFirstGrantOfANewClient(t *testing.T) {
 		"a replica synchronizes":               {topology.Sentinel, never, synchronizes, noticeable},
 		"a replica of a cluster synchronizes":  {topology.Cluster, serverTimeout, synchronizes, noticeable},
 		"a replica has just died":              {topology.Sentinel, never, dies, longestPause},
-		"a replica of a cluster has just died": {topology.Cluster, 15 * time.Second, dies, longestPause},
+		"a replica of a cluster has just died": {topology.Cluster, serverTimeout, dies, longestPause},
 		"the sentinels remember an old pod": {topology.Sentinel, time.Second, func(d *deployment) {
 			d.replicas[0].Kill()
 			d.Sentinels()[2].Kill()
