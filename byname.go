@@ -79,7 +79,7 @@ func (n *NamedLocks) lock(ctx context.Context, name string, a byname.Access) err
 		select {
 		case <-freed:
 		case <-ctx.Done(): // the next attempt returns the error
-		case <-waits.Closed:
+		case <-waits.ClosedFor(ctx):
 		}
 	}
 }

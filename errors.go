@@ -108,8 +108,8 @@ var ErrReentry = errs.ErrReentry
 // give that goroutine its own owner, as [WithOwner] describes.
 var ErrUpgrade = errs.ErrUpgrade
 
-// ErrClosed means that the client, or its go-redis client, was closed. Stop in this order: finish the work, call
-// [Client.Shutdown], and then close your go-redis client.
+// ErrClosed means that the client, or its go-redis client, was closed. It is also the cause with which [Client.Shutdown] cancels
+// a function under a lock. Stop in this order: finish the work, call Shutdown, and then close your go-redis client.
 //
 // go-redis also reports a closed client if a failover or a streaming provider of credentials interrupts the handshake of
 // a connection. The client then sends its command again, so a call returns ErrClosed only if that happens four times in a row.

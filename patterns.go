@@ -22,7 +22,7 @@ import (
 //
 // If the lock can't be acquired, the function returns that error without calling fn. Otherwise it returns the
 // results of fn. As [rlock.Locker.Do] does, it adds [ErrLost] if the lock was lost before fn returned, and only logs a
-// release that fails.
+// release that fails. [Client.Shutdown] cancels fn, and waits for it.
 func Guard[Req, Resp any](c *Client, key func(Req) string, fn func(context.Context, Req) (Resp, error), opts ...rlock.Option) func(context.Context, Req) (Resp, error) {
 	if c == nil || key == nil {
 		return GuardWith[Req, Resp](nil, fn, opts...)
@@ -74,10 +74,10 @@ func GuardWith[Req, Resp any](lock func(Req) rlock.Locker, fn func(context.Conte
 // continues, load and create may outlive the call. They must not capture memory that is reused, such as the strings of
 // a fiber request. Likewise, ctx must not be a pooled context such as a *gin.Context.
 //
-// [Client.Shutdown] does cancel the creation. Some steps must finish once they have begun, such as rotating a token and
-// storing the new one. Inside create, give only such a step context.WithTimeout(context.WithoutCancel(ctx), d). Keep d
-// well below AtMost and the lease, or two creations can run at once. Shutdown waits for the step only for the command
-// timeout, which is 3 s by default. If d is longer, wait for the step yourself before the process exits.
+// [Client.Shutdown] lets the creation go on for up to one command timeout, which is 3 s by default, and then cancels it. A lost
+// lock cancels it at once. Some steps must finish once they have begun, such as rotating a token and storing the new one. Inside
+// create, give only such a step context.WithTimeout(context.WithoutCancel(ctx), d). Keep d well below AtMost and the lease, or two
+// creations can run at once. If d exceeds the command timeout, wait for the step yourself before the process exits.
 //
 // Errors:
 //
@@ -136,9 +136,12 @@ type Result struct {
 // holdfasthttp.Idempotency. For a value in your own store, use [Ensure]. If senders choose their own keys, put the
 // sender's account into the name too. Otherwise one account can get the result of another.
 //
-// fn runs under the lock with the given name, and gets the hold's context. If fn fails or panics, the process crashes
-// or the hold ends before fn returns, nothing is stored, and the next call runs fn again. The options are those of Locker.TryLock. So
-// if another call with the same name is running, Idempotent waits for it only if you pass [Wait].
+// fn runs under the lock with the given name, and gets the hold's context. The options are those of Locker.TryLock. So if another
+// call with the same name is running, Idempotent waits for it only if you pass [Wait].
+//
+// Every success of fn is stored, even if the hold has ended meanwhile. So if fn is interrupted before its work is done, it must
+// return an error. If fn fails or panics, or the process crashes, nothing is stored, and the next call runs fn again.
+// [Client.Shutdown] lets fn go on for up to one command timeout before it cancels the context.
 //
 // While Redis is unavailable, fn isn't called. Once fn has succeeded, Idempotent waits for the result to be stored, for up to
 // the command timeout, even if ctx ends sooner. If Redis or its replicas don't confirm that, it still returns the result and
@@ -155,8 +158,9 @@ type Result struct {
 //
 //   - [ErrNotAcquired] if another call is running, or if the caller holds the lock with that name.
 //   - The error of fn. That can be the ErrNotAcquired of another lock; NotAcquiredError.Name tells which lock was busy.
-//   - [ErrLost], [ErrNotHeld] or [ErrClosed] if the hold ended before fn returned, or if another call has the lock by then. [ErrDenied]
-//     if Redis refuses to store the result. If fn has succeeded, Result.Value is still its value.
+//   - [ErrLost] or [ErrClosed], in addition to the error of fn, if the hold had ended or Shutdown had canceled fn.
+//   - [ErrLost] if fn has succeeded, but another call has the lock by then. [ErrDenied] if Redis refuses to store the result.
+//     In both cases Result.Value is still the value of fn, and the client keeps trying to store it.
 //   - [ErrNotReplicated] if the call finds a stored result, but too few replicas acknowledge that result. The call then
 //     returns this error instead of the result.
 //   - [ErrEvicts] if there is no result, and the server has evicted keys and may do so again. See [WithoutEvictionCheck].

@@ -35,8 +35,8 @@ type IdempotencyConfig struct {
 	// sent after an effect, such as 423 for a lock that wasn't acquired. 503 is rarely safe: http.TimeoutHandler, the
 	// timeouts of frameworks and failed gRPC calls can cause it after a charge.
 	//
-	// If 500 is Retryable, the handler may run twice, as with Client.Idempotent: after it has left no response, and if its
-	// response isn't stored before its lock is lost.
+	// If 500 is Retryable, the handler may run twice, as with Client.Idempotent: after it has left no response, and if a
+	// retry arrives after its lock is lost and before its response is stored.
 	Retryable func(status int) bool
 	// Log receives the failures to check a key, at most one per second, and each key whose outcome is unknown, at most once a
 	// minute. That record has the request's context and its Idempotency-Key. The default is slog.Default.
@@ -61,8 +61,8 @@ const (
 // [guide to frameworks]. The response is buffered, so the handler can't flush, hijack or send a 1xx status.
 //
 // The handler's context keeps the request's deadline, but isn't canceled when the HTTP client disconnects. It is canceled
-// if the key's lock is lost, a lock or permit of outer middleware ends, or the holdfast client shuts down. So stop the
-// HTTP server before Shutdown.
+// if the key's lock is lost, a lock or permit of outer middleware ends, or the holdfast client's Shutdown has waited for
+// the handler for one command timeout. So stop the HTTP server before Shutdown.
 //
 // If Redis fails after the handler has run, the caller still gets the handler's response, but up to the command timeout
 // later. The holdfast client keeps trying to store the response until Keep has passed or the client is closed.

@@ -38,7 +38,7 @@ type Election struct {
 //
 // Deprecated: For this module only. Use holdfast.Client.Election.
 func New(s *core.Services, name string) *Election {
-	return &Election{lock: lock.New(s, rlock.Factory{Services: s}.FencedKind(changesLabel).ReleasedByHolder(), name, true), svc: s}
+	return &Election{lock: lock.New(s, rlock.Factory{Services: s}.FencedKind(changesLabel), name, true), svc: s}
 }
 
 // Name returns the name of the election.
@@ -65,8 +65,7 @@ const proclaimGrace = 500 * time.Millisecond
 //   - If the term was lost, Run logs that and campaigns again, whatever lead returned.
 //
 // Run always waits for lead to return, and retries while Redis is unavailable. For an orderly stop, cancel ctx, wait
-// for Run, and then call Client.Shutdown. That waits only one command timeout for lead, and releases lead's other locks
-// at once.
+// for Run, and then call Client.Shutdown. That waits only one command timeout for lead.
 //
 // Errors:
 //
@@ -121,6 +120,12 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Ter
 // term runs one term, and returns the error of lead as err. ended is the cause if the term was lost or the client
 // was closed before it stepped down.
 func (e *Election) term(ctx context.Context, h hold.Impl, lead func(context.Context, Term) error) (ended, err error) {
+	end, err := e.svc.Protect(ctx, h, nil)
+	defer end()
+	if err != nil {
+		e.svc.ReleaseOrLog(ctx, h)
+		return err, nil
+	}
 	t := &term{election: e, hold: h}
 	announceCtx, cancelAnnounce := context.WithCancel(context.WithoutCancel(h.Context()))
 	defer cancelAnnounce()
@@ -151,7 +156,7 @@ func (e *Election) term(ctx context.Context, h hold.Impl, lead func(context.Cont
 
 // IsLeader returns nil if this client is currently the leader, and ErrNotLeader otherwise. It doesn't contact Redis.
 func (e *Election) IsLeader(context.Context) error {
-	if !e.lock.HeldLocally() {
+	if !e.lock.HeldLocally(hold.Standing) {
 		return fmt.Errorf("%w: %s; a client leads only while the function of Run is running", errs.ErrNotLeader, errs.Quote(e.Name()))
 	}
 	return nil

@@ -68,8 +68,8 @@ func (m *member) follow(ctx context.Context, fail context.CancelCauseFunc) error
 		if failure, ok := errors.AsType[*workerError](context.Cause(ctx)); ok && failure.from == m.workers {
 			return failure.err
 		}
-		if err := svc.Waits.CheckCanceled(ctx, m.group.Name()); err != nil {
-			return err
+		if ctx.Err() != nil || task.IsClosed(svc.Waits.Closed) { // not in the grace of Shutdown, because leaving cancels the shards
+			return svc.Waits.CheckCanceled(ctx, m.group.Name())
 		}
 		m.workers.keepOnly(m.list.Load().contains) // also while Redis is down
 		planID := m.known.id

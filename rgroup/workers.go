@@ -101,7 +101,6 @@ func (ws *workers) run(ctx context.Context, shard string) error {
 		lasted, err := ws.campaign(ctx, shard)
 		failure, hasFailed := errors.AsType[*workerError](err)
 		hasFailed = hasFailed && failure.from == ws && !errors.Is(context.Cause(ctx), failure) // the cause is another worker's error
-		isClosing := errors.Is(err, errs.ErrClosed) && task.IsClosed(ws.group.obj.Svc.Waits.Closed)
 		delay := deniedDelay
 		switch {
 		case hasFailed && ws.onFailure == leaveGroup:
@@ -109,7 +108,7 @@ func (ws *workers) run(ctx context.Context, shard string) error {
 		case hasFailed:
 			delay = backoff.next(lasted)
 			log.Error("holdfast: a shard failed, retrying", "name", ws.group.Name(), "shard", shard, "delay", delay, "cause", failure.err)
-		case ctx.Err() != nil, isClosing: // the member notices both by itself
+		case ctx.Err() != nil, ws.isClosing(err): // the member notices both by itself
 			return nil
 		case script.MayPass(err, ws.hasWorked.Load()),
 			ws.onFailure == retryShard && errors.Is(err, errs.ErrInvalid): // the key of this shard holds other data
@@ -142,13 +141,18 @@ func (ws *workers) campaign(ctx context.Context, shard string) (lasted time.Dura
 // canceled first.
 func (ws *workers) failure(ctx context.Context, shard string, err error) error {
 	switch {
-	case err == nil:
+	case err == nil, ws.isClosing(err): // in the grace of Shutdown, an acquisition fails before ctx is canceled
 	case ctx.Err() == nil: // the election drops it if the lock turns out to be lost
 		return &workerError{ws, fmt.Errorf("holdfast: shard %s of group %s: %w", errs.Quote(shard), errs.Quote(ws.group.Name()), err)}
 	case !errors.Is(err, ctx.Err()) && !errors.Is(err, context.Cause(ctx)):
 		ws.group.obj.Svc.Log.Warn("holdfast: a shard returned an error while it was stopping", "name", ws.group.Name(), "shard", shard, "cause", err)
 	}
 	return nil
+}
+
+// isClosing reports whether Shutdown or Close has caused err.
+func (ws *workers) isClosing(err error) bool {
+	return errors.Is(err, errs.ErrClosed) && task.IsClosed(ws.group.obj.Svc.Waits.Stopped)
 }
 
 // wait blocks until all workers have returned.

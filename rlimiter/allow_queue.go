@@ -59,7 +59,7 @@ func (l *Limiter) allowQueues() *allowQueues {
 }
 
 // Drain does nothing, because a limiter has no holds.
-func (*allowQueues) Drain(context.Context) error { return nil }
+func (*allowQueues) Drain(context.Context, *core.Drainage) error { return nil }
 
 // Remainder is empty, because a limiter has no holds.
 func (*allowQueues) Remainder() core.Remainder { return core.Remainder{} }

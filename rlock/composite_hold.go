@@ -87,6 +87,14 @@ func (g *compositeHold) InnerContext() context.Context {
 // Owner implements hold.Impl.
 func (g *compositeHold) Owner() string { return g.snapshot()[0].Owner() }
 
+// HoldIDs implements hold.Impl.
+func (g *compositeHold) HoldIDs() (ids []uint64) {
+	for _, h := range g.snapshot() {
+		ids = append(ids, h.state().HoldIDs()...)
+	}
+	return ids
+}
+
 // Token implements hold.Impl.
 func (*compositeHold) Token() int64 { return 0 }
 

@@ -46,6 +46,7 @@ func (f *fakeHold) Owner() string            { return "fake:0:1" }
 func (f *fakeHold) Token() int64             { return f.token }
 
 func (f *fakeHold) InnerContext() context.Context { return f.ctx }
+func (f *fakeHold) HoldIDs() []uint64             { return nil }
 
 func (f *fakeHold) ExpiresAt() time.Time {
 	if f.EndedError() != nil {

@@ -46,6 +46,8 @@ func (h *Hold) Name() string { return h.state().Name() }
 //   - ErrReleased after Unlock, Detach or Client.Shutdown.
 //   - ErrClosed after Client.Close.
 //
+// Inside Do, Client.Shutdown cancels the context with ErrClosed, and the hold lasts until the function returns.
+//
 // For a MultiLock, the context is canceled as soon as any member is lost or released.
 //
 // Canceling the context that was passed to Lock cancels this context too, but does not release

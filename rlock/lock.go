@@ -23,9 +23,9 @@ func (f Factory) Lock(name string, opts ...LockOption) *Lock {
 	return &Lock{newSingle(f.Services, plainKindFor(f.Services), name, opts)}
 }
 
-// PlainLock returns a lock for the patterns of package holdfast. Shutdown waits for its holder.
+// PlainLock returns a lock for the patterns of package holdfast.
 func (f Factory) PlainLock(name string) *lock.Lock {
-	return lock.New(f.Services, plainKindFor(f.Services).ReleasedByHolder(), name, false)
+	return lock.New(f.Services, plainKindFor(f.Services), name, false)
 }
 
 // plainKind describes a Lock. The other kinds of this package are modified copies of it.

@@ -117,11 +117,15 @@ type Locker interface {
 	// Do acquires the lock as Lock does, calls fn with the hold's Context, and releases the lock.
 	// It releases the lock even if fn panics.
 	//
+	// Client.Shutdown cancels the context of fn with the cause ErrClosed, and leaves the lock to fn until it returns. If fn
+	// stops before its work is done, it must return an error.
+	//
 	// Errors:
 	//   - ErrInvalid if fn is nil.
 	//   - Those of Lock. In that case fn is not called.
 	//   - The error from fn. Do passes it on, so ErrNotAcquired can also mean that fn did a part of its work and then
 	//     failed to acquire another lock. NotAcquiredError.Name tells which lock was busy.
+	//   - ErrClosed, in addition to an error from fn, if Shutdown has canceled fn. If fn returns nil, so does Do.
 	//   - ErrLost, ErrNotHeld or ErrClosed, in addition to any error from fn, if the hold had ended before fn returned.
 	//     [Hold.Unlock] says when a loss can go unreported.
 	//

@@ -99,7 +99,7 @@ func (q *Quota) sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):
 		return nil
-	case <-q.obj.Svc.Waits.Closed:
+	case <-q.obj.Svc.Waits.ClosedFor(ctx):
 	case <-ctx.Done():
 	}
 	return q.obj.Svc.Waits.CheckCanceled(ctx, q.Name())

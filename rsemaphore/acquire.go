@@ -62,7 +62,7 @@ func (e *Expirable) TryAcquire(ctx context.Context, opts ...Option) (*Permit, er
 //
 // If [Expirable.Acquire] fails, Do returns its error without calling fn. Otherwise it returns the error of fn, under the
 // same rules as the Do method of a lock: it adds ErrLost if the permit was lost before fn returned, and only logs a
-// release that fails. If fn is nil, Do returns ErrInvalid.
+// release that fails. Client.Shutdown cancels fn, and leaves the permit to fn until it returns. If fn is nil, Do returns ErrInvalid.
 func (e *Expirable) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error {
 	if fn == nil {
 		return errs.Invalid("run with a permit of %s: the function is nil: pass the work to do", errs.Quote(e.Name()))
@@ -71,15 +71,12 @@ func (e *Expirable) Do(ctx context.Context, fn func(ctx context.Context) error, 
 	if err != nil {
 		return err
 	}
-	return hold.Do(p, fn, func() error { return p.Release(ctx) }, func(err error) { e.svc.LogFailedRelease(e.Name(), err) })
-}
-
-// joinErrors is like errors.Join, but does not wrap a single error.
-func joinErrors(first, second error) error {
-	if first == nil || second == nil {
-		return cmp.Or(first, second)
+	f := lease.NewFunction(p.Context(), e.Name(), lease.OriginOf(ctx), nil)
+	defer e.svc.EndFunction(f)
+	if err := e.svc.BeginFunction(ctx, f); err != nil {
+		fn = func(context.Context) error { return err } // hold.Do still releases the permit
 	}
-	return errors.Join(first, second)
+	return hold.Do(p, fn, func() error { return p.Release(ctx) }, func(err error) { e.svc.LogFailedRelease(e.Name(), err) })
 }
 
 func firstPermit(ps []*Permit, err error) (*Permit, error) {
@@ -164,7 +161,7 @@ func (a *acquisition) run(ctx context.Context, acquire, undo func() error) (perm
 	}
 	permits = a.sem.registry.add(ctx, a)
 	if permits == nil {
-		return nil, joinErrors(fmt.Errorf("%w: %s %s", errs.ErrClosed, a.op, errs.Quote(a.sem.Name())), undo())
+		return nil, errs.Join(fmt.Errorf("%w: %s %s", errs.ErrClosed, a.op, errs.Quote(a.sem.Name())), undo())
 	}
 	for _, p := range permits {
 		tracker := p.grant.tracker
@@ -204,7 +201,7 @@ func (a *acquisition) acquireAll(ctx context.Context, request wait.Request) erro
 			busy.Wanted = int64(a.wanted)
 			busy.Free += int64(len(a.ids))
 		} else if !script.Temporary(err) || ctx.Err() != nil {
-			return joinErrors(err, undoErr)
+			return errs.Join(err, undoErr)
 		}
 		a.ids = nil
 		request.Wait = time.Until(deadline)

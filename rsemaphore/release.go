@@ -42,7 +42,7 @@ func (e *Expirable) releaseIDs(ctx context.Context, all bool, texts []string) (i
 	ctx = cmp.Or(ctx, context.Background()) // a nil context must not prevent a release
 	ids, err := e.parseIDs(texts, all)
 	if err != nil || len(ids) == 0 {
-		return 0, joinErrors(err, e.obj.ValidateOpen(ctx, opRelease))
+		return 0, errs.Join(err, e.obj.ValidateOpen(ctx, opRelease))
 	}
 	finish := e.markReleasing(ctx, ids...)
 	n, err := e.releaseDetachable(ctx, all, ids)

@@ -14,7 +14,7 @@ import (
 // recently (see [AtLeast]), the function returns nil without running job. Pass it to gocron.NewTask without
 // [NewLocker], or call it directly. It doesn't retry a run that fails or is missed, so prefer [Run].
 //
-// The job's context is canceled with the caller's, and when the lock is lost. The job must then stop.
+// The job's context is canceled with the caller's, when the lock is lost, and by holdfast.Client.Shutdown. The job must then stop.
 //
 // If job ran, the function's errors are those of [rlock.Locker.Do]. Otherwise they are those of TryLock, such as
 // holdfast.ErrUnavailable, or holdfast.ErrInvalid inside [Run] or a Lock with the same name. Errors are also logged,
@@ -73,7 +73,8 @@ type runningOnce struct{ name string }
 // must be retried, use [Run] instead of robfig/cron.
 //
 // A robfig/cron job has no context, so it can't notice that its lock was lost. If it must stop in that
-// case, call the result of [Once] from a cron.FuncJob.
+// case, call the result of [Once] from a cron.FuncJob. Stop the scheduler before holdfast.Client.Shutdown, for the
+// same reason as with [NewLocker].
 //
 // Create one wrapper per job, each with its own name. With cron.WithChain, all jobs would share one
 // lock and block each other.

@@ -69,6 +69,8 @@ type Services struct {
 	pending int           // requests in flight that a shutdown must not cut off
 	idle    chan struct{} // closed when pending drops to 0; nil if nobody waits for that
 
+	functions functions
+
 	handles sync.Map // handle being resumed -> channel that is closed afterwards
 
 	failedReleases failedReleases

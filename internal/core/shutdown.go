@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -17,8 +16,8 @@ import (
 // Registry tracks a client's holds of one kind: locks or permits. Waits.Closed is closed before Drain, Remainder or Abandon
 // is called, so no new holds are granted from then on.
 type Registry interface {
-	// Drain releases all holds. Its error covers those that could not be released.
-	Drain(ctx context.Context) error
+	// Drain releases all holds, or passes their release to d. Its error covers those that could not be released.
+	Drain(ctx context.Context, d *Drainage) error
 	// Remainder describes what Drain has left.
 	Remainder() Remainder
 	// HeldKeys returns the keys of the holds that Held would return, or a few more.
@@ -31,8 +30,7 @@ type Registry interface {
 
 // Remainder is what a client still holds, and isn't releasing.
 type Remainder struct {
-	Locks, Permits int      // each of the locks also counts as a request in flight
-	Running        []string // the names of the locks whose holders have yet to release them, as a leader does
+	Locks, Permits int // each of the locks also counts as a request in flight
 }
 
 // Registry returns the client's registry for a kind. The first call creates it with create.
@@ -76,16 +74,19 @@ func (s *Services) EndRequest() {
 	}
 }
 
-// Drain releases all holds, and blocks until acquisitions in flight are undone or ctx is canceled. site is the user's line.
-// The caller must close Waits.Closed first.
+// Drain cancels all functions and releases all holds. It blocks until that is done and acquisitions in flight are undone, or ctx
+// is canceled. site is the user's line. The caller must close Waits.Closed first.
 func (s *Services) Drain(ctx context.Context, site hold.CallSite) error {
 	var registries []Registry
 	for _, registry := range s.registries.Range {
 		registries = append(registries, registry.(Registry))
 	}
 	hadEnded := ctx.Err() != nil
-	failed := errors.Join(task.Each(len(registries), len(registries), func(i int) error { return registries[i].Drain(ctx) })...)
+	d := s.beginDrainage(ctx)
+	failed := errors.Join(task.Each(len(registries), len(registries), func(i int) error { return registries[i].Drain(ctx, d) })...)
 	isIdle := s.waitIdleWhileMoving(ctx)
+	running := s.firstRunning()
+	failed = errors.Join(failed, d.finish())
 	left := remainderOf(registries)
 	if hadEnded && left.Locks+left.Permits > 0 {
 		s.WarnAboutCode(site, "holdfast: Shutdown can't release the holds, because its context had already ended: "+
@@ -98,13 +99,13 @@ func (s *Services) Drain(ctx context.Context, site hold.CallSite) error {
 			"call Shutdown first, and then close the go-redis client", "asked", site)
 	}
 	switch {
+	case running != "":
+		return errors.Join(failed, fmt.Errorf("%w: the leader or function that holds %s has not released it yet, so it is left to expire",
+			errs.ErrUncertain, errs.Quote(running)))
 	case isIdle && s.hasUnstoredResult.Load():
 		return errors.Join(failed, fmt.Errorf("%w: the outcome of an idempotent call may not be stored; the log has its name", errs.ErrUncertain))
 	case isIdle:
 		return failed
-	case len(left.Running) > 0:
-		return errors.Join(failed, fmt.Errorf("%w: the leader or function that holds %s has not released it yet, so it is left to expire",
-			errs.ErrUncertain, errs.Quote(slices.Min(left.Running))))
 	case failed != nil && s.requestsInFlight() <= left.Locks: // failed names these locks
 		return failed
 	case wasClosedFirst:
@@ -141,7 +142,6 @@ func remainderOf(registries []Registry) (sum Remainder) {
 		left := registry.Remainder()
 		sum.Locks += left.Locks
 		sum.Permits += left.Permits
-		sum.Running = append(sum.Running, left.Running...)
 	}
 	return sum
 }

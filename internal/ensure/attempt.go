@@ -53,13 +53,22 @@ func (e *ensurer[T]) attempt(ctx context.Context, loadFirst bool, seal func(), r
 		a.state, a.err = attemptNotLocked, err
 		return
 	}
+	svc, grace := e.lock.Object().Svc, make(chan struct{})
+	e.isCreating.Store(true) // first, so that the caller never leaves a creation that has a grace
+	end, err := svc.Protect(ctx, h, grace)
+	defer end()
+	defer close(grace)
+	if err != nil {
+		a.err = err
+		svc.ReleaseOrLog(context.WithoutCancel(ctx), h)
+		return
+	}
 	e.endWait(nil) // creating isn't waiting
 	stop := context.AfterFunc(h.Context(), func() {
 		err := fmt.Errorf("holdfast: ensure %s: %w", errs.Quote(e.lock.Name()), context.Cause(h.Context()))
 		results <- attempt[T]{by: e, state: attemptCallerFailed, err: err}
 	})
 	defer func() {
-		svc := e.lock.Object().Svc
 		isAwaited := stop() && e.isLive(ctx)
 		if a.err != nil && !isAwaited && !errors.Is(a.err, context.Canceled) {
 			svc.Log.Warn("holdfast: Ensure failed after its caller had left", "name", e.lock.Name(), "cause", a.err)

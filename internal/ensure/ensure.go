@@ -54,6 +54,8 @@ type ensurer[T any] struct {
 	options hold.Options
 	waitEnd time.Time   // zero unless the option Wait is set
 	hasLeft atomic.Bool // the call has returned
+	// isCreating means that its own attempt has the lock. Shutdown then ends the call only by canceling that attempt.
+	isCreating atomic.Bool
 
 	endHooks     func(blocker string, err error)
 	hasEndedWait atomic.Bool
@@ -136,7 +138,7 @@ func (e *ensurer[T]) share(ctx, waitCtx context.Context, deadline time.Time, loa
 	for earlier := e.flights.begun.Load(); ; loadFirst = true {
 		results, isOwn := e.join(ctx, key, loadFirst)
 		waitPassed, deadlinePassed := timerAt(e.waitEnd), timerAt(deadline)
-		for isRunning := true; isRunning; {
+		for isRunning, closed := true, waits.ClosedFor(ctx); isRunning; {
 			select {
 			case result := <-results:
 				a := result.Val.(attempt[T])
@@ -146,7 +148,7 @@ func (e *ensurer[T]) share(ctx, waitCtx context.Context, deadline time.Time, loa
 				}
 				isRunning = false
 			case <-waitPassed:
-				if !isOwn.Load() && e.lock.HeldLocally() {
+				if !isOwn.Load() && e.lock.HeldLocally(hold.Ordinary) {
 					return e.timedOut(), nil
 				}
 			case <-deadlinePassed:
@@ -154,7 +156,11 @@ func (e *ensurer[T]) share(ctx, waitCtx context.Context, deadline time.Time, loa
 					return e.timedOut(), nil
 				}
 			case <-waitCtx.Done():
-			case <-waits.Closed:
+			case <-closed:
+				closed = nil
+			}
+			if e.isCreating.Load() && waitCtx.Err() == nil {
+				continue
 			}
 			if err := waits.CheckCanceled(waitCtx, e.lock.Name()); err != nil {
 				return attempt[T]{}, err
@@ -179,7 +185,7 @@ func (e *ensurer[T]) join(ctx context.Context, key string, loadFirst bool) (_ <-
 
 // timedOut returns the result of a caller whose Wait has passed during the attempt of another.
 func (e *ensurer[T]) timedOut() attempt[T] {
-	if e.lock.HeldLocally() {
+	if e.lock.HeldLocally(hold.Ordinary) {
 		return attempt[T]{state: attemptNotLocked, err: &errs.NotAcquiredError{Name: e.lock.Name(), Remaining: -1}}
 	}
 	return attempt[T]{state: attemptNotLocked, err: fmt.Errorf("%w: ensure %s: the wait timed out without a reply from Redis or from another caller's load",

@@ -3,6 +3,7 @@
 package errs
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"reflect"
@@ -191,3 +192,11 @@ func Quote(name string) string {
 
 // QuoteAll quotes keys for an error text. It shows only the first dozen, because a batch can have many.
 func QuoteAll(keys []string) string { return fmt.Sprintf("%.200q", keys[:min(len(keys), 12)]) }
+
+// Join is like errors.Join, but doesn't wrap a single error.
+func Join(first, second error) error {
+	if first == nil || second == nil {
+		return cmp.Or(first, second)
+	}
+	return errors.Join(first, second)
+}

@@ -23,15 +23,24 @@ func Do(h Held, fn func(context.Context) error, release func() error, onFailedRe
 		hadEnded := ctx.Err() != nil && h.ExpiresAt().IsZero()
 		releaseErr := release()
 		hadEnded = hadEnded || errors.Is(releaseErr, errs.ErrNotHeld) || errors.Is(releaseErr, errs.ErrLost)
-		switch {
-		case releaseErr == nil:
-		case !hadEnded:
+		if releaseErr != nil && !hadEnded {
 			onFailedRelease(releaseErr)
-		case err != nil:
-			err = errors.Join(err, releaseErr)
-		default:
-			err = releaseErr
+			releaseErr = nil
 		}
+		err = Explain(ctx, err, releaseErr)
 	}()
 	return fn(ctx)
+}
+
+// Explain returns err, the error of a function that has run with ctx, together with what may have caused it. ended is the error of
+// its hold, or nil if the hold has lasted. The error of a function that Shutdown has canceled may be just context.Canceled, so it
+// gets ErrClosed.
+func Explain(ctx context.Context, err, ended error) error {
+	if err == nil {
+		return ended
+	}
+	if errors.Is(context.Cause(ctx), errs.ErrClosed) && !errors.Is(errors.Join(err, ended), errs.ErrClosed) {
+		ended = errs.Join(ended, errs.ErrClosed)
+	}
+	return errs.Join(err, ended)
 }

@@ -17,6 +17,8 @@ type Impl interface {
 	Owner() string
 	Token() int64
 	ExpiresAt() time.Time
+	// HoldIDs is that of lease.Holder.
+	HoldIDs() []uint64
 	// EndedError returns the error that Unlock would return because the hold has ended, or nil.
 	EndedError() error
 	Unlock(ctx context.Context) error

@@ -44,7 +44,12 @@ func (p *process) step(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
+	end, err := p.svc.Protect(ctx, h, nil)
+	defer end()
 	defer p.svc.ReleaseOrLog(ctx, h)
+	if err != nil {
+		return 0, err
+	}
 	backoff := s.record.backoff
 	if s, err = p.look(ctx, h.Owner()); err != nil {
 		return 0, err

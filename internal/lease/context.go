@@ -26,7 +26,8 @@ type Context struct {
 	scopeHolder any          // the value for HolderKey
 	holder      Holder
 	check       func() error
-	firstExpiry atomic.Pointer[expiry] // of its own and all enclosing leases; nil until Err needs it
+	firstExpiry atomic.Pointer[expiry]   // of its own and all enclosing leases; nil until Err needs it
+	function    atomic.Pointer[Function] // the innermost one that runs with it or an ancestor; may be nil
 	// Hooked reports that hooks may have added values to parent. Set it before the context is shared.
 	Hooked bool
 	// End cancels the context.
@@ -38,6 +39,8 @@ type Holder interface {
 	// ExpiresAt returns when its lease expires, or the zero time if it has ended. The time must never move backward,
 	// unless the holder is also a SharedHolder.
 	ExpiresAt() time.Time
+	// HoldIDs returns its result of hold.NewID, or those of its members.
+	HoldIDs() []uint64
 }
 
 // SharedHolder is a Holder that relies on several leases, and whose expiry moves backward if it loses one.
@@ -59,6 +62,9 @@ func NewContext(parent context.Context, kind, name string, scope *owner.Scope, h
 	c.Context, c.End = context.WithCancelCause(parent)
 	c.deadline, c.hasDeadline = parent.Deadline()
 	c.enclosing, _ = parent.Value(parentKey{}).(*Context)
+	if c.enclosing != nil {
+		c.function.Store(c.enclosing.function.Load())
+	}
 	c.values = owner.Unwrap(parent)
 	if direct, ok := c.values.(*Context); ok {
 		c.values = direct.values

@@ -39,6 +39,7 @@ type fakeHolder struct {
 }
 
 func (h *fakeHolder) ExpiresAt() time.Time { return h.end }
+func (h *fakeHolder) HoldIDs() []uint64    { return nil }
 
 func (h *fakeHolder) check() error {
 	*h.checks++

@@ -120,7 +120,7 @@ func (e *entry) isHeldLocked() bool { return e.grants.len() > 0 || e.lapsed != n
 // holdsLocked returns the number of live and lapsed grants.
 func (e *entry) holdsLocked() counts { return e.grants.live.plus(e.lapsed.counts()) }
 
-// isClosing reports whether Shutdown or Close has begun. No acquire or handoff grants a hold from then on.
+// isClosing reports whether Close has begun, or Shutdown is past its grace. No acquire or handoff grants a hold from then on.
 func (e *entry) isClosing() bool { return task.IsClosed(e.svc.Waits.Closed) }
 
 // String describes the entry in one line, for tests and failed invariants. The caller holds the mutex.

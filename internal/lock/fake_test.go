@@ -68,6 +68,7 @@ func runInBubble(t *testing.T, test func(t *testing.T, s *fakeRedis)) {
 			Waits: &wait.Loop{
 				Poll:           time.Minute,
 				CommandTimeout: 3 * time.Second,
+				Stopped:        closed,
 				Closed:         closed,
 			},
 			Watchdog:       watchdog.New(watchdog.Config{Lease: 30 * time.Second, Batch: 100, Renew: renewNone, Tasks: tasks}),

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
@@ -42,17 +43,17 @@ type grant struct {
 	tracker    *core.Tracker   // nil if there is no observer
 	majority   *hold.Majority  // nil unless it is a member of a quorum
 	role       hold.Role
+	origin     lease.Origin // of that call
 
 	ended atomic.Bool                // mirrors grantEnded for readers without the mutex
 	limit atomic.Pointer[grantLimit] // nil unless it is live and has one; set under the mutex
 
 	// Guarded by the entry's mutex.
 	state          grantState
-	isParent       bool         // another grant has re-entered it
-	hasRead        bool         // it is the root of a read hold that has re-entered
-	releasing      bool         // an Unlock is canceling its context before a handoff; stays set
-	stopRequested  bool         // Shutdown has asked its holder to release it
-	isDrained      bool         // Shutdown releases it instead of its holder
+	isParent       bool // another grant has re-entered it
+	hasRead        bool // it is the root of a read hold that has re-entered
+	releasing      bool // an Unlock is canceling its context before a handoff; stays set
+	drain          drainState
 	parent         *grant       // the nearest hold that it re-entered and that was live when last checked; may be nil
 	lostReentries  []*grant     // those that lapsed while it was live, until they are unlocked; see lapsed_reentry.go
 	chain          counts       // live grants among it and its ancestors, as of chainEpoch
@@ -91,6 +92,7 @@ func (e *entry) addGrantLocked(now time.Time, req *request, parent *grant, token
 		callSite:   req.callSite,
 		callerDone: req.callerDone,
 		role:       req.role,
+		origin:     req.origin,
 		majority:   req.majority,
 		state:      state,
 		tracker:    e.svc.NewTracker(about, now),

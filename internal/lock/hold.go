@@ -70,6 +70,9 @@ func (h *Hold) ExpiresAt() time.Time {
 	return g.maxHold().Cap(g.lease.Deadline())
 }
 
+// HoldIDs implements hold.Impl.
+func (h *Hold) HoldIDs() []uint64 { return []uint64{h.grant.seq} }
+
 // EndedError implements hold.Impl.
 func (h *Hold) EndedError() error {
 	g := h.grant
@@ -108,8 +111,8 @@ func (h *Hold) InnerContext() context.Context {
 		e.lock()
 		defer e.unlock()
 		g.cancel = h.ctx.End
-		if !g.isLive() || g.stopRequested {
-			e.cancelContextLocked(g, cmp.Or(g.cause, errs.ErrClosed))
+		if !g.isLive() {
+			e.cancelContextLocked(g, g.cause)
 		}
 	})
 	return h.ctx

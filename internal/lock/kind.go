@@ -1,7 +1,6 @@
 package lock
 
 import (
-	"sync"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/lease"
@@ -58,8 +57,6 @@ type Kind struct {
 	Backoff func(busyCount int) time.Duration
 	// TokenKey returns the key of the last fencing token. It is nil unless the lock is fenced.
 	TokenKey func(key string) string
-	// HolderReleases means that a holder always releases after its context ends, so Shutdown only cancels it.
-	HolderReleases bool
 	// SharesWithStrings means that another library may hold the name as a string, so the scripts may reply codeString.
 	//
 	//   - parseReply turns that code into "busy" for an acquire, and into "not held" for any other command. So the state
@@ -199,18 +196,4 @@ func (c counts) total() int { return c[Read] + c[Write] }
 
 func (c counts) plus(d counts) counts {
 	return counts{Read: c[Read] + d[Read], Write: c[Write] + d[Write]}
-}
-
-// holderReleasedKinds maps each kind to the result of ReleasedByHolder.
-var holderReleasedKinds sync.Map
-
-// ReleasedByHolder returns k with HolderReleases set. Each k has one result, because kinds are compared by address.
-func (k *Kind) ReleasedByHolder() *Kind {
-	shared, ok := holderReleasedKinds.Load(k)
-	if !ok {
-		variant := *k
-		variant.HolderReleases = true
-		shared, _ = holderReleasedKinds.LoadOrStore(k, &variant)
-	}
-	return shared.(*Kind)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/object"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/sched"
@@ -94,6 +95,7 @@ func (l *Lock) newRequest(ctx context.Context, site hold.CallSite, opts []hold.O
 	return request{
 		kind:            l.kind,
 		scope:           *scope,
+		origin:          lease.OriginOf(ctx),
 		lease:           cmp.Or(o.Lease, l.svc.Lease),
 		minHold:         o.MinHold,
 		maxHold:         o.MaxHold,
@@ -174,16 +176,16 @@ func (e *entry) waitForGrant(ctx context.Context, w *waiter) (*grant, error) {
 	case w.req.maxWait > 0:
 		timeout = time.After(w.req.maxWait - waited)
 	}
-	for {
+	for closed := e.svc.Waits.ClosedFor(ctx); ; {
 		select {
 		case <-w.done:
-			if w.grant != nil && task.IsClosed(ctx.Done()) { // select chooses at random if both are ready
+			if w.grant != nil && (task.IsClosed(ctx.Done()) || task.IsClosed(closed)) { // select chooses at random if both are ready
 				return nil, e.cancelWaiter(ctx, w)
 			}
 			return w.grant, w.err
 		case <-ctx.Done():
 			return nil, e.cancelWaiter(ctx, w)
-		case <-e.svc.Waits.Closed:
+		case <-closed:
 			return nil, e.cancelWaiter(ctx, w)
 		case <-timeout:
 			extra, err := e.timeOutWaiter(w)

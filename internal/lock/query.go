@@ -122,15 +122,14 @@ func (l *Lock) TTL(ctx context.Context) (time.Duration, error) {
 // Channel returns the channel on which releases are published.
 func (l *Lock) Channel() string { return l.kind.Channel(l.obj.RedisKey()) }
 
-// HeldLocally reports whether this client has a hold of this kind that Shutdown hasn't asked to stop. It sends
-// nothing.
-func (l *Lock) HeldLocally() bool {
+// HeldLocally reports whether this client has a hold of this kind in the given role, and isn't closing. It sends nothing.
+func (l *Lock) HeldLocally(role hold.Role) bool {
 	e := l.ref()
 	defer e.unref()
 	e.lock()
 	defer e.unlock()
 	e.expireLocked(time.Now())
-	return slices.ContainsFunc(e.grants.list(), func(g *grant) bool { return g.kind == l.kind && !g.stopRequested })
+	return !e.isClosing() && slices.ContainsFunc(e.grants.list(), func(g *grant) bool { return g.kind == l.kind && g.role == role })
 }
 
 // Site identifies a lock across clients. Multi locks and quorums use it to find duplicate and invalid members.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/task"
@@ -14,6 +15,7 @@ import (
 type request struct {
 	kind            *Kind
 	scope           owner.Scope
+	origin          lease.Origin
 	lease           time.Duration
 	minHold         time.Duration // see rlock.AtLeast
 	maxHold         time.Duration // see rlock.AtMost

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/core"
@@ -13,78 +14,91 @@ import (
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
-// Drain implements core.Registry. It releases all holds. Each entry counts as a request in flight until Redis
-// has confirmed that nothing of this client is left.
-func (t *table) Drain(ctx context.Context) error {
+// drainState is what Shutdown has done about a grant.
+type drainState uint8
+
+const (
+	drainNone     drainState = iota
+	drainDeferred            // it releases the grant after the functions that rely on it
+	drainReleased            // it releases the grant instead of its holder
+)
+
+// Drain implements core.Registry. Each entry counts as a request in flight until Redis has confirmed that nothing of this
+// client is left.
+func (t *table) Drain(ctx context.Context, d *core.Drainage) error {
 	entries := t.snapshot()
-	return errors.Join(task.Each(len(entries), core.DrainConcurrency, func(i int) error { return entries[i].drain(ctx) })...)
+	return errors.Join(task.Each(len(entries), core.DrainConcurrency, func(i int) error { return entries[i].drain(ctx, d) })...)
 }
 
 // drain releases the holds of one lock concurrently.
-func (e *entry) drain(ctx context.Context) (failed error) {
-	for grants := e.grantsToDrain(); len(grants) > 0; grants = e.grantsToDrain() {
+func (e *entry) drain(ctx context.Context, d *core.Drainage) (failed error) {
+	for grants := e.grantsToDrain(d); len(grants) > 0; grants = e.grantsToDrain(d) {
 		if ctx.Err() != nil {
 			return errors.Join(failed, fmt.Errorf("%w: %s is left to expire: %w", errs.ErrUncertain, errs.Quote(e.name), script.ReleaseContextError(ctx)))
 		}
-		results := task.Each(len(grants), len(grants), func(i int) error { return e.release(ctx, grants[i]) })
-		for _, err := range results {
-			if !errors.Is(err, errs.ErrNotHeld) {
-				failed = cmp.Or(failed, err) // the releases share their commands, and so their errors
-			}
-		}
+		results := task.Each(len(grants), len(grants), func(i int) error { return grants[i].releaseForShutdown(ctx) })
+		failed = cmp.Or(failed, cmp.Or(results...)) // the releases share their commands, and so their errors
 	}
 	return failed
 }
 
-// grantsToDrain returns the grants to release now: those newer than the latest one whose holder releases it
-// (Kind.HolderReleases). If there are none, it cancels the context of that one.
-func (e *entry) grantsToDrain() (grants []*grant) {
+// grantsToDrain returns the grants to release now, and passes the release of the others to d.
+func (e *entry) grantsToDrain(d *core.Drainage) (grants []*grant) {
 	e.lock()
 	defer e.unlock()
-	if e.sending || e.lapsed != nil {
+	isReliedOn := func(g lapsedGrant) bool { return len(d.Reliant(g.seq, g.origin)) > 0 }
+	if (e.sending || e.lapsed != nil) && !slices.ContainsFunc(e.lapsed.grants(), isReliedOn) {
 		e.dropMarginsLocked() // live holds get no margin from Shutdown either
 		e.wakeSenderLocked()
 	}
 	for g := range e.grants.backward() {
-		if !g.kind.HolderReleases {
-			g.isDrained = g.isDrained || !g.releasing
-			grants = append(grants, g)
+		if g.drain == drainDeferred {
 			continue
 		}
-		if len(grants) == 0 {
-			g.stopRequested = true
-			e.cancelContextLocked(g, errs.ErrClosed)
+		if ends := d.Reliant(g.seq, g.origin); len(ends) > 0 {
+			g.drain = drainDeferred
+			d.ReleaseAfter(ends, g.releaseForShutdown)
+		} else {
+			grants = append(grants, g)
 		}
-		break
 	}
 	return grants
+}
+
+// releaseForShutdown releases g, unless it has ended.
+func (g *grant) releaseForShutdown(ctx context.Context) error {
+	e, canceled := g.entry, isCanceled(ctx)
+	e.lock()
+	now := time.Now()
+	e.expireLocked(now)
+	if !g.isLive() {
+		e.unlock()
+		return nil
+	}
+	if !g.releasing {
+		g.drain = drainReleased
+	}
+	if err := e.releaseAndUnlock(ctx, now, g, canceled); !errors.Is(err, errs.ErrNotHeld) {
+		return err
+	}
+	return nil
 }
 
 // Remainder implements core.Registry.
 func (t *table) Remainder() (left core.Remainder) {
 	for _, e := range t.snapshot() {
-		latest := e.latestKept()
-		if latest == nil {
-			continue
-		}
-		left.Locks++
-		if latest.kind.HolderReleases {
-			left.Running = append(left.Running, e.name)
+		if e.isKept() {
+			left.Locks++
 		}
 	}
 	return left
 }
 
-// latestKept returns the latest grant that no call is releasing, or nil.
-func (e *entry) latestKept() *grant {
+// isKept reports whether the entry has a grant that no call is releasing.
+func (e *entry) isKept() bool {
 	e.lock()
 	defer e.unlock()
-	for g := range e.grants.backward() {
-		if !g.releasing {
-			return g
-		}
-	}
-	return nil
+	return slices.ContainsFunc(e.grants.list(), func(g *grant) bool { return !g.releasing })
 }
 
 // Abandon implements core.Registry. It ends all holds locally and leaves their keys to expire.

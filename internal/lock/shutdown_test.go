@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 )
 
@@ -49,17 +48,5 @@ func TestReplyAfterCloseDoesNotReleaseAbandonedHolds(t *testing.T) {
 		require.False(t, released.Load())
 		cancel()
 		require.Error(t, (<-other).err)
-	})
-}
-
-// Shutdown may come between the grant and the holder's first call of Context.
-func TestContextCreatedAfterDrainIsCanceled(t *testing.T) {
-	runInBubble(t, func(t *testing.T, s *fakeRedis) {
-		s.plain.HolderReleases = true
-		h, err := s.lock(s.plain).Lock(t.Context())
-		require.NoError(t, err)
-		require.NoError(t, tableFor(s.Services).Drain(t.Context()))
-		require.ErrorIs(t, context.Cause(h.Context()), errs.ErrClosed)
-		require.NoError(t, h.Unlock(t.Context()))
 	})
 }

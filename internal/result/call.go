@@ -1,7 +1,6 @@
 package result
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -50,7 +49,7 @@ func Do(ctx context.Context, l *lock.Lock, shared *Shared, keep time.Duration,
 		}
 		return Outcome{Value: value, Replayed: found}, err
 	}
-	c := call{Shared: shared, lock: l, fn: fn, keep: keep, isOwnLock: l.Encloses(owner.ScopeOf(ctx))}
+	c := &call{Shared: shared, caller: ctx, lock: l, fn: fn, keep: keep, isOwnLock: l.Encloses(owner.ScopeOf(ctx))}
 	ctx = WithOwner(ctx, l.Name())
 	if l.Encloses(owner.ScopeOf(ctx)) { // re-entering would run fn twice
 		return Outcome{}, &errs.NotAcquiredError{Name: l.Name(), Remaining: -1, Note: ownLockNote}
@@ -95,6 +94,7 @@ func loadInTime(ctx context.Context, l *lock.Lock, wait time.Duration) (value []
 // call is a call of Do that has found no result.
 type call struct {
 	*Shared
+	caller  context.Context // that of Do
 	lock    *lock.Lock
 	fn      func(context.Context) ([]byte, error)
 	keep    time.Duration
@@ -102,9 +102,15 @@ type call struct {
 	reading *reading  // of its server's evictions; nil if they are ignored
 	// isOwnLock means that the caller's explicit owner has the lock. Another goroutine of that owner may release it.
 	isOwnLock bool
+
+	marker *storedMarker // nil unless the call has tried to store one
+	// end tells Shutdown that the lock is released.
+	end func()
+	// isRetrying means that a write is retried in the background, which then releases the lock.
+	isRetrying bool
 }
 
-func (c call) tryLock(ctx context.Context, site hold.CallSite, opts []hold.Option) (hold.Impl, error) {
+func (c *call) tryLock(ctx context.Context, site hold.CallSite, opts []hold.Option) (hold.Impl, error) {
 	h, err := c.lock.TryLock(ctx, site, opts...)
 	if c.isOwnLock {
 		err = errs.WithNote(err, ownLockNote)
@@ -113,7 +119,7 @@ func (c call) tryLock(ctx context.Context, site hold.CallSite, opts []hold.Optio
 }
 
 // awaitAndRun blocks until another call has stored the result, or until this one has the lock and has run.
-func (c call) awaitAndRun(ctx context.Context, site hold.CallSite, opts []hold.Option) (Outcome, error) {
+func (c *call) awaitAndRun(ctx context.Context, site hold.CallSite, opts []hold.Option) (Outcome, error) {
 	lockCtx, cancel := context.WithCancel(ctx)
 	defer cancel() // not earlier: the context of fn derives from it
 	watch, leave := c.watches.Join(c.lock.Object(), c.lock.Channel())
@@ -137,61 +143,4 @@ func (c call) awaitAndRun(ctx context.Context, site hold.CallSite, opts []hold.O
 	}
 	c.hold = h
 	return c.run(context.WithoutCancel(ctx))
-}
-
-// run calls fn, stores its result and releases the lock. ctx is never canceled.
-func (c call) run(ctx context.Context) (Outcome, error) {
-	refusal := c.checkEviction()
-	if m, ok := ctx.Value(markerKey(c.lock.Name())).(*Marker); ok && refusal == nil {
-		return c.runMarked(ctx, m)
-	}
-	obj, isRetrying := c.lock.Object(), false
-	defer func() {
-		if !isRetrying {
-			obj.Svc.ReleaseOrLog(ctx, c.hold)
-		}
-	}()
-	earlier := c.pendingResult() // its write may arrive just after the read, and it is then no longer pending
-	value, found, err := Load(c.hold.Context(), obj, c.hold.Owner())
-	switch {
-	case err != nil:
-		return Outcome{}, err
-	case found:
-		c.watches.Announce(obj, value)
-		return Outcome{Value: value, Replayed: true}, nil
-	}
-	if p := cmp.Or(earlier, c.pendingResult()); p != nil {
-		return c.replay(ctx, p), nil
-	} else if refusal != nil {
-		return Outcome{}, refusal
-	}
-	if value, err = c.fn(c.hold.Context()); err != nil {
-		if ended := c.hold.EndedError(); ended != nil { // the error of fn may be just context.Canceled
-			err = errors.Join(err, ended)
-		}
-		return Outcome{}, err
-	}
-	if err = c.hold.EndedError(); err != nil {
-		return Outcome{Value: value}, err
-	}
-	own := &pending{value: string(value)} // a copy: the command may outlive the call
-	c.pending.Store(obj.RedisKey(), own)
-	other, err := c.store(ctx, own)
-	if err == nil {
-		c.pending.CompareAndDelete(obj.RedisKey(), own)
-		return *cmp.Or(other, &Outcome{Value: value}), nil
-	}
-	isRetrying = c.storeInBackground(ctx, own, err) // releasing now would let the next call run fn again
-	if isRefusal(err) || errors.Is(err, errs.ErrNotHeld) {
-		return Outcome{Value: value}, err
-	}
-	return Outcome{Value: value}, nil // an error would invite a retry of work that has succeeded
-}
-
-// checkEviction returns ErrEvicts if no new work may start.
-func (c call) checkEviction() error {
-	if c.reading == nil {
-		return nil
-	}
-	return c.evictions.check(c.hold.Context(), c.lock.Object(), c.reading)
 }

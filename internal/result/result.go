@@ -19,11 +19,11 @@ import (
 var lua embed.FS
 
 var (
-	loadScript    = lock.LoadForHolder(lua, "load.lua")
-	markScript    = lock.LoadForHolder(lua, "mark.lua")
-	peekScript    = script.Load(lua, "peek.lua")
-	replaceScript = script.Load(lua, "replace.lua")
-	storeScript   = lock.LoadForHolder(lua, "store.lua", lock.HolderIDScript)
+	loadScript   = lock.LoadForHolder(lua, "load.lua")
+	markScript   = lock.LoadForHolder(lua, "mark.lua")
+	peekScript   = script.Load(lua, "peek.lua")
+	storeScript  = lock.LoadForHolder(lua, "store.lua", lock.HolderIDScript)
+	unmarkScript = script.Load(lua, "unmark.lua")
 )
 
 // Key returns the key in Redis of the result with the given name.

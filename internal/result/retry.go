@@ -10,23 +10,22 @@ import (
 const storeBackoff = 200 * time.Millisecond
 
 // inBackground runs work, which retries a write after the error first, and passes its error to finish. Shutdown waits for that, and
-// reports a failure. If the client is closed, finish gets first, and inBackground returns false.
-func (c call) inBackground(first error, work func() error, finish func(error)) bool {
+// reports a failure. If the client is closed, finish gets first, and the call isn't retrying.
+func (c *call) inBackground(first error, work func() error, finish func(error)) {
 	svc := c.lock.Object().Svc
 	svc.BeginRequest()
-	isStarted := svc.Tasks.Go(func() {
+	c.isRetrying = svc.Tasks.Go(func() {
 		defer svc.EndRequest()
 		err := work()
-		if err != nil && task.IsClosed(svc.Waits.Closed) {
+		if err != nil && task.IsClosed(svc.Waits.Stopped) {
 			svc.NoteUnstoredResult()
 		}
 		finish(err)
 	})
-	if !isStarted {
+	if !c.isRetrying {
 		finish(first)
 		svc.EndRequest()
 	}
-	return isStarted
 }
 
 // retry repeats attempt after the error err, for as long as mayGoOn accepts the latest error. It ends when the result would have
@@ -35,9 +34,9 @@ func (c call) inBackground(first error, work func() error, finish func(error)) b
 //
 // During Shutdown the delay is the least, and the retries end after about half the command timeout. Shutdown keeps waiting while
 // commands are queued, so many such retries could otherwise delay it without a bound.
-func (c call) retry(err error, mayGoOn func(error) bool, attempt func() error) error {
+func (c *call) retry(err error, mayGoOn func(error) bool, attempt func() error) error {
 	svc, start := c.lock.Object().Svc, time.Now()
-	end, shutdown := start.Add(c.keep), svc.Waits.Closed // nil once Shutdown or Close has begun
+	end, shutdown := start.Add(c.keep), svc.Waits.Stopped // nil once Shutdown or Close has begun
 	for err != nil && mayGoOn(err) && time.Now().Before(end) {
 		delay := storeBackoff
 		if shutdown != nil {

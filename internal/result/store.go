@@ -39,12 +39,13 @@ type pending struct {
 
 // store stores the result, and retries for the command timeout. It passes what is then stored to the calls of this client that wait
 // for it. If that is a different result, store returns it. It returns ErrNotHeld while another holder has the lock.
-func (c call) store(ctx context.Context, p *pending) (other *Outcome, err error) {
-	obj, holder, value := c.lock.Object(), c.hold.Owner(), p.value
-	if c.hold.EndedError() != nil { // its holder ID may have passed to another caller of this client
-		holder = ""
+func (c *call) store(ctx context.Context, p *pending) (other *Outcome, err error) {
+	obj, value, marker := c.lock.Object(), p.value, ""
+	if c.marker != nil {
+		marker = c.marker.value
 	}
-	call := script.NewCall(storeScript, scriptKeys(obj), holder, value, c.keep.Milliseconds())
+	// A hold with an internal owner never passes its holder ID on, so the ID is this call's even after the hold has ended.
+	call := script.NewCall(storeScript, scriptKeys(obj), c.hold.Owner(), value, c.keep.Milliseconds(), marker)
 	reply := obj.Svc.Send(ctx, call.Replicated(func(val any) bool { return val != int64(0) }))
 	if reply.MaybeRan || reply.PartiallyRan || reply.Resent || reply.Int() == codeStored {
 		p.maybeStored.Store(true)
@@ -66,42 +67,44 @@ func (c call) store(ctx context.Context, p *pending) (other *Outcome, err error)
 }
 
 // pendingResult returns the result of an earlier call of this client that may not be stored yet, or nil.
-func (c call) pendingResult() *pending {
+func (c *call) pendingResult() *pending {
 	entry, _ := c.pending.Load(c.lock.Object().RedisKey())
 	p, _ := entry.(*pending)
 	return p
 }
 
 // replay stores a pending result, and returns it, or another call's. The caller has the lock.
-func (c call) replay(ctx context.Context, p *pending) Outcome {
+func (c *call) replay(ctx context.Context, p *pending) *Outcome {
 	p.maybeStored.Store(true)                      // its own retries may run beside this attempt
 	if other, _ := c.store(ctx, p); other != nil { // after an error, those retries go on
-		return *other
+		return other
 	}
-	return Outcome{Value: []byte(p.value), Replayed: true}
+	return &Outcome{Value: []byte(p.value), Replayed: true}
 }
 
-// storeInBackground keeps trying to store a result after the error first, and releases the lock. It returns false if the client
-// is closed.
-func (c call) storeInBackground(ctx context.Context, p *pending, first error) bool {
-	return c.inBackground(first, func() error { return c.retryStore(ctx, p, first) }, func(err error) {
+// storeInBackground keeps trying to store a result after the error first, and releases the lock.
+func (c *call) storeInBackground(ctx context.Context, p *pending, first error) {
+	c.inBackground(first, func() error { return c.retryStore(ctx, p, first) }, func(err error) {
 		c.pending.CompareAndDelete(c.lock.Object().RedisKey(), p)
-		if err != nil {
+		if err != nil && c.marker != nil {
+			c.marker.OnLeft(err)
+		} else if err != nil {
 			c.logUnstored(first, err)
 		}
 	})
 }
 
 // retryStore keeps the lock for one lease, or for longer if the hold has a longer lease. After that it goes on only while Redis
-// doesn't refuse the write, and the result fits into maxPendingBytes.
-func (c call) retryStore(ctx context.Context, p *pending, first error) (err error) {
+// doesn't refuse the write, and the result fits into maxPendingBytes. A call with a marker keeps the lock throughout, because
+// a marker without a lock means an unknown outcome.
+func (c *call) retryStore(ctx context.Context, p *pending, first error) (err error) {
 	svc, size := c.lock.Object().Svc, int64(len(p.value)+pendingOverhead)
 	releaseAt := time.Now().Add(max(svc.Lease, time.Until(c.hold.ExpiresAt())))
 	isReleased, fits := false, true
 	mayGoOn := func(err error) bool {
-		if !isReleased && (time.Now().After(releaseAt) || errors.Is(err, errs.ErrNotHeld)) {
+		if c.marker == nil && !isReleased && (time.Now().After(releaseAt) || errors.Is(err, errs.ErrNotHeld)) {
 			isReleased, fits = true, c.pendingBytes.Add(size) <= maxPendingBytes
-			svc.ReleaseOrLog(ctx, c.hold)
+			c.release(ctx)
 		}
 		return !isReleased || fits && !isRefusal(err)
 	}
@@ -110,7 +113,7 @@ func (c call) retryStore(ctx context.Context, p *pending, first error) (err erro
 		return err
 	})
 	if !isReleased {
-		svc.ReleaseOrLog(ctx, c.hold)
+		c.release(ctx)
 		return err
 	}
 	c.pendingBytes.Add(-size)
@@ -122,7 +125,7 @@ func (c call) retryStore(ctx context.Context, p *pending, first error) (err erro
 
 // logUnstored logs a result that may be missing. Unless its caller has had the first error, even a client without a logger shows
 // every such record, because an operator needs each name. An outage causes at most one for each call that was running.
-func (c call) logUnstored(first, last error) {
+func (c *call) logUnstored(first, last error) {
 	mark := repeat.Admitted()
 	if isRefusal(first) {
 		mark = repeat.Usually()

@@ -75,7 +75,7 @@ func (l *Loop) block(ctx context.Context, w *waiter, timeout <-chan time.Time) b
 	select {
 	case <-w.done:
 	case <-ctx.Done():
-	case <-l.Closed:
+	case <-l.ClosedFor(ctx):
 	case <-timeout:
 		return false
 	}

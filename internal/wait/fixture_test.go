@@ -55,7 +55,7 @@ type fixture struct {
 
 func newFixture(handler func(ctx context.Context, who string, until time.Time) (Outcome, error)) *fixture {
 	b := &fixture{created: time.Now(), closed: make(chan struct{}), handler: handler}
-	b.Loop = &Loop{Poll: poll, CommandTimeout: commandTimeout, Closed: b.closed}
+	b.Loop = &Loop{Poll: poll, CommandTimeout: commandTimeout, Stopped: b.closed, Closed: b.closed}
 	b.Scheduler = &sched.Scheduler{
 		ClientID:          "client",
 		Poll:              poll,

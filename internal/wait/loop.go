@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/task"
@@ -65,7 +66,8 @@ type Loop struct {
 	Poll      time.Duration
 	// CommandTimeout limits the single attempt of a caller that doesn't wait.
 	CommandTimeout time.Duration
-	Closed         <-chan struct{}
+	// Stopped is closed when Shutdown or Close begins, and Closed after the grace of Shutdown. See ClosedFor.
+	Stopped, Closed <-chan struct{}
 	// ReplyTime returns how long a reply may take on the current link. It may be nil.
 	ReplyTime func() time.Duration
 	// OnUnset is called, under the mutex, for a call that is blocked because a semaphore's number of permits isn't set.
@@ -91,10 +93,18 @@ func noReplyError(name string) error {
 	return fmt.Errorf("%w: %s: the wait timed out without a reply", errs.ErrUnavailable, errs.Quote(name))
 }
 
-// CheckCanceled returns an error if the client is closing or ctx is canceled.
+// ClosedFor returns the channel that ends the acquisitions of a call with ctx, because the client is closing.
+func (l *Loop) ClosedFor(ctx context.Context) <-chan struct{} {
+	if lease.HasGrace(ctx) {
+		return l.Closed
+	}
+	return l.Stopped
+}
+
+// CheckCanceled returns an error if the client is closing for ctx, or ctx is canceled.
 func (l *Loop) CheckCanceled(ctx context.Context, name string) error {
 	switch {
-	case task.IsClosed(l.Closed):
+	case task.IsClosed(l.Stopped) && task.IsClosed(l.ClosedFor(ctx)):
 		return fmt.Errorf("%w: waiting for %s", errs.ErrClosed, errs.Quote(name))
 	case ctx.Err() != nil:
 		return errs.Failed("waiting for", name, script.ContextError(ctx), false)

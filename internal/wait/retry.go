@@ -96,7 +96,7 @@ func (c *caller) alternate(messages <-chan struct{}, poll *sharedPoll) error {
 		case <-c.timeout:
 			return c.finalTry()
 		case <-c.ctx.Done(): // the next attempt returns the error
-		case <-c.loop.Closed:
+		case <-c.loop.ClosedFor(c.ctx):
 		}
 		granted = poll.nextGrant() // before the attempt, which may miss what another caller finds
 		done, err := c.attempt()

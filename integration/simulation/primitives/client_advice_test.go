@@ -11,17 +11,6 @@ import (
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 )
 
-// shutDownInside returns a function for Do that shuts its process down.
-func shutDownInside(s scene, p process) func(context.Context) error {
-	return func(ctx context.Context) error {
-		for _, c := range p {
-			require.NoError(s, c.Shutdown(s.Ctx))
-		}
-		require.ErrorIs(s, s.ended(ctx), holdfast.ErrReleased)
-		return nil
-	}
-}
-
 func requireNamesShutdown(s scene, err error) {
 	s.Helper()
 	require.ErrorContains(s, err, "Shutdown has released it")
@@ -34,14 +23,23 @@ func requireNamesShutdown(s scene, err error) {
 	require.Equal(s, holdfast.GivenBack, notHeld.Reason)
 }
 
-func TestDoOfALockNamesShutdown(t *testing.T) {
-	eachKind(t, func(s scene, k *trial) { requireNamesShutdown(s, k.ours.Do(s.Ctx, shutDownInside(s, k.us))) })
+func TestUnlockNamesShutdown(t *testing.T) {
+	eachKind(t, func(s scene, k *trial) {
+		h := take(s, s.Ctx, k.ours)
+		ctx := h.Context()
+		s.requireShutDown(k.us)
+		require.ErrorIs(s, s.ended(ctx), holdfast.ErrReleased)
+		requireNamesShutdown(s, h.Unlock(s.Ctx))
+	})
 }
 
-func TestDoOfAPermitNamesShutdown(t *testing.T) {
+func TestReleaseOfAPermitNamesShutdown(t *testing.T) {
 	play(t, func(s scene) {
 		c := s.Connect()
-		requireNamesShutdown(s, onePermit(c).Do(s.Ctx, shutDownInside(s, process{c})))
+		p := must(onePermit(c).Acquire(s.Ctx))
+		require.NoError(s, c.Shutdown(s.Ctx))
+		require.ErrorIs(s, s.ended(p.Context()), holdfast.ErrReleased)
+		requireNamesShutdown(s, p.Release(s.Ctx))
 	})
 }
 

@@ -108,22 +108,6 @@ func TestResponseIsStoredAfterAnOutage(t *testing.T) {
 	})
 }
 
-func TestFunctionThatReturnsAfterItsHoldHasEndedStoresNothing(t *testing.T) {
-	play(t, func(s scene) {
-		a, b := s.client("a"), s.client("b")
-		result, err := a.Idempotent(s.Ctx, "job", time.Hour, func(ctx context.Context) ([]byte, error) {
-			_, err := b.Lock("job").ForceUnlock(s.Ctx)
-			<-ctx.Done()
-			return []byte("stale"), err
-		})
-		require.ErrorIs(s, err, holdfast.ErrLost)
-		require.Equal(s, "stale", string(result.Value))
-		result, err = b.Idempotent(s.Ctx, "job", time.Hour, func(context.Context) ([]byte, error) { return []byte("fresh"), nil })
-		require.NoError(s, err)
-		require.Equal(s, holdfast.Result{Value: []byte("fresh")}, result)
-	})
-}
-
 func TestShutdownWaitsForARunningHandler(t *testing.T) {
 	play(t, func(s scene) {
 		c, o := s.client("a"), orders{during: func() { time.Sleep(time.Second) }}

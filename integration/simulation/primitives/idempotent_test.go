@@ -322,9 +322,9 @@ func TestResultIsReplayedIfItsWriteArrivesJustAfterTheNextRead(t *testing.T) {
 	})
 }
 
-func TestIdempotentFailsIfItsResultIsRefusedOrItsHoldHasEnded(t *testing.T) {
+func TestIdempotentFailsIfItsResultIsRefusedOrAnotherCallHasItsLock(t *testing.T) {
 	t.Parallel()
-	for _, want := range []error{holdfast.ErrDenied, holdfast.ErrLost, holdfast.ErrClosed} {
+	for _, want := range []error{holdfast.ErrDenied, holdfast.ErrLost} {
 		playAs(t, want.Error(), func(s scene) {
 			proxy, c := s.ConnectVia()
 			mishaps := map[error]func(){
@@ -335,7 +335,6 @@ func TestIdempotentFailsIfItsResultIsRefusedOrItsHoldHasEnded(t *testing.T) {
 					s.Servers[0].DB().Del("payment")
 					must(s.Connect().Lock("payment").TryLock(s.Ctx, holdfast.Lease(lease)))
 				},
-				holdfast.ErrClosed: func() { require.NoError(s, c.Close()) },
 			}
 			result, err := c.Idempotent(s.Ctx, "payment", time.Hour, func(context.Context) ([]byte, error) {
 				mishaps[want]()

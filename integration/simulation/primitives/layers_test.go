@@ -136,18 +136,18 @@ func TestDoReturnsTheResultOfItsFunctionIfRedisStallsDuringTheRelease(t *testing
 
 func TestDoReportsAHoldThatHadEnded(t *testing.T) {
 	t.Parallel()
-	ends := map[error]func(*holdfast.Client) error{
-		holdfast.ErrNotHeld: func(c *holdfast.Client) error { return c.Shutdown(context.Background()) },
-		holdfast.ErrClosed:  (*holdfast.Client).Close,
+	ends := []func(*holdfast.Client) error{
+		func(c *holdfast.Client) error { return c.Shutdown(context.Background()) },
+		(*holdfast.Client).Close,
 	}
-	for want, end := range ends {
+	for _, end := range ends {
 		for _, kind := range []string{"plain", "read", "multi", "quorum", "permit"} {
 			playSeriallyOn(t, 3, func(s scene) {
 				clients := s.clients("app")
 				err := everyDo(clients)[kind](s.Ctx, func(context.Context) error {
 					return errors.Join(end(clients[0]), end(clients[1]), end(clients[2]))
 				})
-				require.ErrorIs(s, err, want, kind)
+				require.ErrorIs(s, err, holdfast.ErrClosed, kind)
 			})
 		}
 	}
