@@ -5,10 +5,12 @@ import (
 	"time"
 )
 
-// The longest periods of calendars, with a change of clocks.
+// Bounds on the periods of calendars, with a change of clocks.
 const (
-	longestDay   = 26 * time.Hour
-	longestMonth = 32 * 24 * time.Hour
+	shortestDay   = 20 * time.Hour
+	longestDay    = 26 * time.Hour
+	shortestMonth = 27 * 24 * time.Hour
+	longestMonth  = 32 * 24 * time.Hour
 )
 
 // Day returns a limit of n for each calendar day in loc, which must not be nil. The usage is reset at local midnight,
@@ -23,13 +25,13 @@ const (
 // 5th, the reset moves to 5 April. That is so even if the change is made on 3 April, as long as nothing has been
 // charged in April.
 func Day(name string, n int64, loc *time.Location) Limit {
-	return Limit{name: strings.Clone(name), kind: day, n: n, burst: n, period: longestDay, loc: loc}
+	return Limit{name: strings.Clone(name), kind: day, n: n, burst: n, period: longestDay, loc: loc}.withCeiling()
 }
 
 // Month returns a limit of n for each calendar month in loc. See [Day] for the arguments, and [Limit.From] for billing
 // periods.
 func Month(name string, n int64, loc *time.Location) Limit {
-	return Limit{name: strings.Clone(name), kind: month, n: n, burst: n, period: longestMonth, loc: loc}
+	return Limit{name: strings.Clone(name), kind: month, n: n, burst: n, period: longestMonth, loc: loc}.withCeiling()
 }
 
 // From returns a copy of a [Month] limit whose periods begin at a billing date. Each period begins on the same day of

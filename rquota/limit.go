@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/ceiling"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/slip"
 )
@@ -38,6 +39,27 @@ type Limit struct {
 	loc    *time.Location // of a calendar
 	from   time.Duration  // of a month: from its first midnight to the start of a period, on the wall clock
 	misuse string         // what is wrong with a call of Burst or From
+
+	ceilingCarrier // for package holdfasthttp
+}
+
+type ceilingCarrier = ceiling.Carrier
+
+// withCeiling returns l with the ceiling that follows from its other fields.
+func (l Limit) withCeiling() Limit {
+	var c ceiling.Ceiling
+	switch period := l.period.Truncate(time.Microsecond); l.kind { // as Redis gets it
+	case bucket:
+		c = ceiling.OfBucket(l.n, l.burst, period)
+	case window:
+		c = ceiling.OfWindows(l.n, period)
+	case day:
+		c = ceiling.OfWindows(l.n, shortestDay)
+	case month:
+		c = ceiling.OfWindows(l.n, shortestMonth)
+	}
+	l.ceilingCarrier = ceiling.Carry(c)
+	return l
 }
 
 // Rate returns a token bucket that is refilled evenly with n tokens per period, as in golang.org/x/time/rate. The
@@ -47,14 +69,14 @@ type Limit struct {
 // name has 1 to 64 letters, digits or any of -_. and is unique within the quota. n is at least 1 and below 10^15, and
 // period is between a millisecond and ten years. Otherwise every call on the quota returns ErrInvalid.
 func Rate(name string, n int64, period time.Duration) Limit {
-	return Limit{name: strings.Clone(name), kind: bucket, n: n, burst: n, period: period}
+	return Limit{name: strings.Clone(name), kind: bucket, n: n, burst: n, period: period}.withCeiling()
 }
 
 // Window returns a limit of n in each fixed window of the length period. Windows are aligned to the Unix epoch: a
 // window of 24 hours begins at midnight UTC, and a window of a week begins on Thursday; see also [Day] and [Month]. The
 // arguments are as for [Rate].
 func Window(name string, n int64, period time.Duration) Limit {
-	return Limit{name: strings.Clone(name), kind: window, n: n, burst: n, period: period}
+	return Limit{name: strings.Clone(name), kind: window, n: n, burst: n, period: period}.withCeiling()
 }
 
 // Burst returns a copy of a [Rate] limit whose bucket holds n tokens, which is the largest cost that it admits at once.
@@ -64,7 +86,7 @@ func (l Limit) Burst(n int64) Limit {
 	if l.kind != bucket {
 		l.misuse = "a Window, Day or Month has no burst; use Rate"
 	}
-	return l
+	return l.withCeiling()
 }
 
 // String describes the limit. Equivalent limits have the same text, in every process.
