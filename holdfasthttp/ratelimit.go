@@ -45,8 +45,8 @@ type RateLimitConfig struct {
 	// a request waits for at most four times Timeout. The first request needs about six round trips, to connect and to load
 	// a script. The default is 250 ms.
 	Timeout time.Duration
-	// FailClosed refuses requests with 503 while Redis fails, is overloaded or is out of memory. By default they are
-	// served without a limit, unless their key is known to be over its limit.
+	// FailClosed refuses requests with 503 while Redis fails, is overloaded or is out of memory. By default each
+	// process then limits requests by itself; see [RateLimit].
 	FailClosed bool
 	// Log receives the failures of Redis and the invalid results of Limits, at most one of each per second. The default is
 	// slog.Default. Log also receives the warnings about this configuration, which otherwise go to the client's logger.
@@ -84,9 +84,16 @@ var policyName = regexp.MustCompile(`^[\w.-]{1,64}$`)
 // key then has a quota; see [RateLimitConfig.QuotaName]. A switch from Limit to Limits starts new counts for every key.
 // While a key is over its limit, Redis is asked only every 100 ms, and observers don't see the requests in between.
 //
-// If Redis returns an error, answers none of a key's requests for [RateLimitConfig.Timeout], or stays overloaded,
-// requests pass without a limit, or get 503 with FailClosed. A key that was already over its limit is still refused
-// until its Retry-After, but only while it keeps sending requests to this process. A pause of 200 ms ends the refusal.
+// If Redis returns an error, answers none of a key's requests for [RateLimitConfig.Timeout], or stays overloaded, each
+// process limits requests by itself, or refuses them with 503 if FailClosed is set. A key that was already over its limit
+// is still refused until its Retry-After, but only while it keeps sending requests to this process. A pause of 200 ms
+// ends the refusal.
+//
+// A process that limits by itself counts in fixed windows, and never refuses a key that keeps within its limits. So in
+// each window it admits twice a limit's amount, plus the burst of a Rate. A window is as long as the limit's period, but
+// 20 hours for a Day and 27 days for a Month. The counts start at zero, also for changed limits. They are dropped when
+// Redis admits a request of the key, and are never added to the counts in Redis. The middleware keeps at most 100,000
+// counts, one for each key and limit. The requests of further keys pass.
 //
 // Unless Redis has failed, each response lists the key's limits as in draft 12 of [RateLimit header fields for HTTP]:
 //
@@ -128,6 +135,7 @@ func RateLimit(client *holdfast.Client, cfg RateLimitConfig) (Middleware, error)
 		mistakes: failureLog{log: cfg.Log},
 		keys:     activeKeys{states: make(map[string]*keyState)},
 		silence:  silenceTimer{timeout: cfg.Timeout, watches: make(map[*silenceWatch]struct{})},
+		local:    localCounts{origin: time.Now()},
 	}
 	if cfg.Limits != nil {
 		l.counterOf, l.keys.maxCommands = quotaCounters(client, cfg), maxQuotaCommands
@@ -149,36 +157,48 @@ type rateLimit struct {
 	mistakes  failureLog // errors of counterOf
 	keys      activeKeys
 	silence   silenceTimer
+	local     localCounts
 }
 
 // refuse returns 0 if the request may proceed. Otherwise it replies, and returns the status.
 func (l *rateLimit) refuse(w http.ResponseWriter, r *http.Request) int {
+	arrivedAt := time.Now()
 	c, err := l.counterOf(r)
 	if err != nil {
 		l.mistakes.add("holdfast: a request was refused, because RateLimitConfig.Limits returned no valid limits", err)
 		refuse(w, http.StatusInternalServerError, "The rate limit is misconfigured. Contact the operator.")
 		return http.StatusInternalServerError
 	}
-	d, isKnown := l.check(r.Context(), c)
+	id := c.id()
+	d, isKnown := l.check(r.Context(), id, c)
 	if !isKnown {
 		if r.Context().Err() != nil || l.cfg.FailClosed { // disconnecting must not be a way around the limit
 			refuseFor(w, http.StatusServiceUnavailable, time.Second, "The rate limit could not be checked. Retry later.")
 			return http.StatusServiceUnavailable
+		}
+		if retryAfter, isAdmitted := l.local.admit(id, c.ceilings(), arrivedAt); !isAdmitted {
+			return refuseExcess(w, retryAfter)
 		}
 		return 0
 	}
 	d, available := c.prepareReply(d)
 	announce(w.Header(), d.Limits, available)
 	if !d.Allowed {
-		refuseFor(w, http.StatusTooManyRequests, d.RetryAfter, "The rate limit is exceeded. Retry after the time in Retry-After.")
-		return http.StatusTooManyRequests
+		return refuseExcess(w, d.RetryAfter)
 	}
+	l.local.drop(id)
 	return 0
 }
 
+// refuseExcess replies to a request that is over its limit, and returns the status.
+func refuseExcess(w http.ResponseWriter, retryAfter time.Duration) int {
+	refuseFor(w, http.StatusTooManyRequests, retryAfter, "The rate limit is exceeded. Retry after the time in Retry-After.")
+	return http.StatusTooManyRequests
+}
+
 // check decides a request. isKnown is false if Redis has failed or the request was canceled.
-func (l *rateLimit) check(request context.Context, c counter) (d rquota.Decision, isKnown bool) {
-	key, refusal := l.keys.enter(c.id())
+func (l *rateLimit) check(request context.Context, id string, c counter) (d rquota.Decision, isKnown bool) {
+	key, refusal := l.keys.enter(id)
 	if key == nil {
 		return refusal, true
 	}

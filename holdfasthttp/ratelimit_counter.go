@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/ceiling"
 	"github.com/holdfast-go/holdfast/rlimiter"
 	"github.com/holdfast-go/holdfast/rquota"
 )
@@ -19,6 +20,8 @@ type counter interface {
 	id() string
 	// allow asks Redis.
 	allow(ctx context.Context) (rquota.Decision, error)
+	// ceilings returns what a process may admit by itself under each limit. Equal ids have equal ceilings.
+	ceilings() []ceiling.Ceiling
 	// prepareReply returns d with the times that the response announces, and what is available of each limit. It
 	// doesn't modify d.Limits, which is shared.
 	prepareReply(d rquota.Decision) (rquota.Decision, []int64)
@@ -26,9 +29,10 @@ type counter interface {
 
 // windowCounter is the sliding window of Limit and Per.
 type windowCounter struct {
-	client       *holdfast.Client
-	name, policy string
-	rate         rlimiter.LimiterOption
+	client *holdfast.Client
+	cfg    *RateLimitConfig
+	name   string
+	rate   rlimiter.LimiterOption
 }
 
 func windowCounters(client *holdfast.Client, cfg RateLimitConfig) func(*http.Request) (counter, error) {
@@ -36,7 +40,7 @@ func windowCounters(client *holdfast.Client, cfg RateLimitConfig) func(*http.Req
 	prefix := fmt.Sprintf("ratelimit:%s:%d:%d:", cfg.Name, cfg.Limit, cfg.Per.Milliseconds())
 	rate := rlimiter.Default(rlimiter.Overall, cfg.Limit, cfg.Per, rlimiter.KeepAlive(cfg.Per))
 	return func(r *http.Request) (counter, error) {
-		return windowCounter{client, prefix + digest(cfg.Key(r)), cfg.Name, rate}, nil
+		return windowCounter{client, &cfg, prefix + digest(cfg.Key(r)), rate}, nil
 	}
 }
 
@@ -44,8 +48,12 @@ func (c windowCounter) id() string { return c.name }
 
 func (c windowCounter) allow(ctx context.Context) (rquota.Decision, error) {
 	d, err := c.client.RateLimiter(c.name, c.rate).Allow(ctx, 1)
-	state := rquota.State{Name: c.policy, Limit: d.Limit, Period: d.Interval, Remaining: d.Remaining, Reset: d.Reset}
+	state := rquota.State{Name: c.cfg.Name, Limit: d.Limit, Period: d.Interval, Remaining: d.Remaining, Reset: d.Reset}
 	return rquota.Decision{Allowed: d.Allowed, RetryAfter: d.RetryAfter, Limits: []rquota.State{state}}, err
+}
+
+func (c windowCounter) ceilings() []ceiling.Ceiling {
+	return []ceiling.Ceiling{ceiling.OfWindows(c.cfg.Limit, c.cfg.Per)}
 }
 
 func (windowCounter) prepareReply(d rquota.Decision) (rquota.Decision, []int64) {
@@ -85,6 +93,14 @@ func quotaCounters(client *holdfast.Client, cfg RateLimitConfig) func(*http.Requ
 func (c quotaCounter) id() string { return c.quota.Name() + fmt.Sprint(c.limits) }
 
 func (c quotaCounter) allow(ctx context.Context) (rquota.Decision, error) { return c.quota.Allow(ctx) }
+
+func (c quotaCounter) ceilings() []ceiling.Ceiling {
+	ceilings := make([]ceiling.Ceiling, len(c.limits))
+	for i, l := range c.limits {
+		ceilings[i] = ceiling.Of(l)
+	}
+	return ceilings
+}
 
 // prepareReply announces when an empty bucket has its next token. Clients would otherwise wait until it is full.
 func (c quotaCounter) prepareReply(d rquota.Decision) (rquota.Decision, []int64) {

@@ -62,6 +62,44 @@ func TestRateLimitWithoutRedis(t *testing.T) {
 	}
 }
 
+func TestProcessLimitsByItselfWhileARealRedisFails(t *testing.T) {
+	t.Parallel()
+	for fault, c := range map[string]struct {
+		timeout time.Duration
+		inject  func(*testing.T, *redistest.Server)
+	}{
+		"down": {time.Millisecond, func(_ *testing.T, srv *redistest.Server) { srv.Kill() }},
+		"stalled": {time.Millisecond, func(t *testing.T, srv *redistest.Server) {
+			srv.Pause()
+			t.Cleanup(srv.Resume)
+		}},
+		"full": {redistest.Hang, func(t *testing.T, srv *redistest.Server) {
+			require.NoError(t, srv.Client(t).ConfigSet(t.Context(), "maxmemory", "1").Err())
+		}},
+	} {
+		t.Run(fault, func(t *testing.T) {
+			t.Parallel()
+			srv := redistest.Start(t)
+			client := connect(t, srv.URL())
+			c.inject(t, srv)
+			for _, cfg := range []holdfasthttp.RateLimitConfig{
+				{Name: "limiter", Limit: 5, Per: time.Hour},
+				{Name: "quota", Limits: func(*http.Request) []rquota.Limit { return []rquota.Limit{rquota.Day("day", 5, time.UTC)} }},
+			} {
+				cfg.Key, cfg.Timeout, cfg.Log = user, c.timeout, slog.New(slog.DiscardHandler)
+				limit, err := holdfasthttp.RateLimit(client, cfg)
+				require.NoError(t, err)
+				send := serve(t, limit(ok))
+				statuses := make(map[int]int)
+				for range 200 {
+					statuses[send("GET /", "").status]++
+				}
+				require.Equal(t, map[int]int{http.StatusOK: 10, http.StatusTooManyRequests: 190}, statuses, cfg.Name)
+			}
+		})
+	}
+}
+
 func TestInvalidRateLimit(t *testing.T) {
 	t.Parallel()
 	c := connect(t, redistest.For(t).URL())
