@@ -19,7 +19,7 @@ const (
 )
 
 // kind looks the table up in the database's catalog. It runs only after a write that changed
-// no row although the token was not stale.
+// no row although the token was not stale. On MySQL, it must not run in a transaction; see mysql.go.
 func (t *Table) kind(ctx context.Context, db DB) (tableKind, error) {
 	s := &statement{dialect: t.dialect}
 	switch t.dialect {
@@ -29,6 +29,13 @@ func (t *Table) kind(ctx context.Context, db DB) (tableKind, error) {
 		s.text(" AND NOT ").inSQLiteSchema(t.schema, "trigger", t.name)
 		s.text(" AND NOT ").inSQLiteSchema("temp", "trigger", t.name).text(" THEN 0 ELSE 1 END")
 	case Postgres: // partitions and child tables can have triggers of their own
+		mayRead, err := t.mayReadCatalog(ctx, db, []string{"pg_class", "pg_trigger"}, nil)
+		if err != nil {
+			return triggered, t.wrapError(ctx, "look up the triggers of", err)
+		}
+		if !mayRead {
+			return triggered, nil
+		}
 		s.text("SELECT CASE WHEN relkind = 'r' AND NOT relhasrules AND NOT relhassubclass AND NOT EXISTS")
 		s.text(" (SELECT 1 FROM pg_catalog.pg_trigger WHERE tgrelid = c.oid AND NOT tgisinternal) THEN 0 ELSE 1 END")
 		s.text(" FROM pg_catalog.pg_class c WHERE c.oid = ").param(t.table).text("::text::regclass")
@@ -41,6 +48,26 @@ func (t *Table) kind(ctx context.Context, db DB) (tableKind, error) {
 		return triggered, t.wrapError(ctx, "look up the triggers of", err)
 	}
 	return kind, nil
+}
+
+// mayReadCatalog reports whether the user of Postgres may look the table up with these tables and functions of the catalog.
+// It asks first, because a query that is denied aborts the caller's transaction.
+func (t *Table) mayReadCatalog(ctx context.Context, db DB, tables, functions []string) (mayRead bool, err error) {
+	s := &statement{dialect: t.dialect}
+	// Even a name that starts with pg_catalog needs the first privilege, and only CASE has an order of evaluation.
+	s.text("SELECT CASE WHEN NOT has_schema_privilege('pg_catalog', 'USAGE') THEN false ELSE true")
+	for _, table := range tables {
+		s.text(" AND has_table_privilege('pg_catalog." + table + "', 'SELECT')")
+	}
+	for _, function := range functions {
+		s.text(" AND has_function_privilege('pg_catalog." + function + "', 'EXECUTE')")
+	}
+	if t.schema != "" { // NULL if the schema is missing
+		s.text(" AND has_schema_privilege(to_regnamespace(quote_ident(").param(t.schema).text("::text))::oid, 'USAGE') IS TRUE")
+	}
+	s.text(" END")
+	err = db.QueryRowContext(ctx, s.query.String(), s.args...).Scan(&mayRead)
+	return mayRead, err
 }
 
 // inSQLiteSchema writes the condition that a schema has an object of this type for the table.

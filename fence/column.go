@@ -2,6 +2,7 @@ package fence
 
 import (
 	"context"
+	"errors"
 	"math"
 	"regexp"
 	"strconv"
@@ -11,7 +12,8 @@ import (
 )
 
 // A column that is too small defeats the fence in silence: MySQL without strict mode clamps or cuts a token, and any database rounds
-// it to a 32-bit float. So a Table reads the column's type before its first write.
+// it to a 32-bit float. So a Table reads the column's type before its first write. That may be the first statement of the caller's
+// transaction, so it must neither open the snapshot of MySQL nor abort a transaction of Postgres.
 
 // unreadableInterval is how often a type that couldn't be read is tried again. That may have been an outage, or a missing migration.
 const unreadableInterval = time.Minute
@@ -30,18 +32,20 @@ func (t *Table) checkColumn(ctx context.Context, db DB, token int64) error {
 	if t.dialect == SQLite || token <= c.largest.Load() || time.Now().UnixNano() < c.readAt.Load() { // each type of SQLite is wide enough
 		return nil
 	}
-	columnType, err := t.readColumnType(ctx, db)
+	largest, err := t.readLargestToken(ctx, db)
+	if isDeadlock(err) { // the transaction was rolled back, so the write would commit by itself
+		return t.wrapError(ctx, "look up the fence column of", err)
+	}
 	if err != nil { // it is trusted; the write reports what is wrong with the database or the names
 		if ctx.Err() == nil && c.largest.Load() == 0 {
 			c.readAt.Store(time.Now().Add(unreadableInterval).UnixNano())
 		}
 		return t.checkKnownColumn(ctx, token, err)
 	}
-	largest := largestToken(columnType)
 	c.largest.Store(largest)
 	if token > largest {
-		return invalid("the fence column %s of %s has the type %s, which can't hold the token %d exactly; nothing was written: change it to BIGINT",
-			t.fence, t.table, columnType, token)
+		return invalid("the fence column %s of %s holds tokens exactly only up to %d, and the token is %d; nothing was written: change its type to BIGINT",
+			t.fence, t.table, largest, token)
 	}
 	return nil
 }
@@ -54,19 +58,30 @@ func (t *Table) checkKnownColumn(ctx context.Context, token int64, err error) er
 	return nil
 }
 
-// readColumnType sends a query that doesn't fail for a missing table, because that would abort a transaction of Postgres.
-func (t *Table) readColumnType(ctx context.Context, db DB) (columnType string, err error) {
-	s := &statement{dialect: t.dialect}
-	if t.dialect == Postgres {
-		s.text("SELECT CASE WHEN y.typtype = 'd' THEN pg_catalog.format_type(y.typbasetype, y.typtypmod) ELSE pg_catalog.format_type(a.atttypid, a.atttypmod) END")
-		s.text(" FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type y ON y.oid = a.atttypid")
-		s.text(" WHERE a.attrelid = pg_catalog.to_regclass(").param(t.table).text("::text) AND a.attname = ").param(t.column.name).text("::text")
-	} else {
-		s.text("SELECT column_type FROM information_schema.columns WHERE column_name = ").param(t.column.name)
-		s.text(" AND table_name = ").param(t.name).text(" AND table_schema = ").mySQLSchema(t.schema)
+// errUnknownType means that the database doesn't reveal the type of the fence column.
+var errUnknownType = errors.New("its type can't be read")
+
+// readLargestToken returns up to which token the fence column holds every token exactly.
+func (t *Table) readLargestToken(ctx context.Context, db DB) (int64, error) {
+	if t.dialect == MySQL {
+		return t.readLargestTokenOfMySQL(ctx, db)
 	}
-	err = db.QueryRowContext(ctx, s.query.String(), s.args...).Scan(&columnType)
-	return columnType, err
+	mayRead, err := t.mayReadCatalog(ctx, db, []string{"pg_attribute", "pg_type"}, []string{"format_type(oid, integer)", "to_regclass(text)"})
+	if err != nil {
+		return 0, err
+	}
+	if !mayRead {
+		return 0, errUnknownType
+	}
+	s := &statement{dialect: t.dialect} // unlike a cast, to_regclass doesn't fail for a missing table
+	s.text("SELECT CASE WHEN y.typtype = 'd' THEN pg_catalog.format_type(y.typbasetype, y.typtypmod) ELSE pg_catalog.format_type(a.atttypid, a.atttypmod) END")
+	s.text(" FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type y ON y.oid = a.atttypid")
+	s.text(" WHERE a.attrelid = pg_catalog.to_regclass(").param(t.table).text("::text) AND a.attname = ").param(t.column.name).text("::text")
+	var columnType string
+	if err := db.QueryRowContext(ctx, s.query.String(), s.args...).Scan(&columnType); err != nil {
+		return 0, err
+	}
+	return largestToken(columnType), nil
 }
 
 // typePattern splits a type such as "decimal(10,2) unsigned" or "character varying(10)".

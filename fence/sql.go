@@ -25,9 +25,23 @@ type DB interface {
 //
 // A write relies on the number of changed rows that the database reports. Triggers and rules may add
 // to a write, but must not skip or redirect it. If no row changes for that reason, the write is not
-// retried and returns holdfast.ErrUncertain. A write to a SQLite view returns holdfast.ErrInvalid. On
-// MySQL, triggers run twice for a write that changes no value, unless the database user has the
-// TRIGGER privilege, which lets Table see that the triggers exist.
+// retried and returns holdfast.ErrUncertain. On Postgres, that also applies if the user may not read the
+// catalog and the row is inserted during the write. A write to a SQLite view returns holdfast.ErrInvalid.
+//
+// On MySQL, an Update that changes no value may run twice. In a transaction, the second run is rolled back
+// to a savepoint, so don't use the transaction from another goroutine during a write. Outside a transaction,
+// triggers run twice unless Table can see that they exist. That needs the TRIGGER privilege, and a table
+// instead of a view.
+//
+// # Transactions
+//
+// The checks of a write don't abort the transaction, and on MySQL they don't open its snapshot. So a transaction
+// that starts with a write, such as [Table.Claim], reads everything that earlier holders of the row have committed.
+// There are two exceptions:
+//   - Under REPEATABLE READ or SERIALIZABLE, Postgres takes the snapshot before a write waits for the row. If an earlier
+//     holder then commits, the write returns the database's serialization failure. Retry the transaction.
+//   - On MySQL, a write that inserts a row or changes no value reads the row after locking it. If the table is a view
+//     with a subquery, that read opens the snapshot. To lock several rows in one transaction, fence the underlying table.
 //
 // A Table is safe for concurrent use.
 type Table struct {
@@ -128,17 +142,26 @@ func (t *Table) Update(ctx context.Context, db DB, token int64, key any, set ...
 	if len(set) == 0 {
 		return invalid("no assignments; use Claim to raise only the fence")
 	}
-	return t.update(ctx, db, token, key, set)
+	return t.update(ctx, db, opUpdate, token, key, set)
 }
 
 // Claim raises the fence of an existing row without changing its data, so that no earlier holder
 // can write it afterward. Call it before reading a row that you will write.
 // It returns the same errors as [Table.Update].
 func (t *Table) Claim(ctx context.Context, db DB, token int64, key any) error {
-	return t.update(ctx, db, token, key, nil)
+	return t.update(ctx, db, opClaim, token, key, nil)
 }
 
-func (t *Table) update(ctx context.Context, db DB, token int64, key any, set []Assignment) error {
+// operation is the call that a write belongs to.
+type operation string
+
+const (
+	opUpdate operation = "update"
+	opClaim  operation = "claim"
+	opPut    operation = "put"
+)
+
+func (t *Table) update(ctx context.Context, db DB, op operation, token int64, key any, set []Assignment) error {
 	columns, err := t.check(token, set)
 	if err != nil {
 		return err
@@ -166,7 +189,7 @@ func (t *Table) update(ctx context.Context, db DB, token int64, key any, set []A
 	if t.dialect == SQLite { // match no row of a view, so that its triggers don't run; see run
 		s.text(" AND NOT ").inSQLiteSchema(t.schema, "view", t.name)
 	}
-	return t.run(ctx, db, "update", s, token, key)
+	return t.run(ctx, db, op, s, token, key)
 }
 
 // Put inserts or updates a row, unless a newer holder has written it:
@@ -213,7 +236,7 @@ func (t *Table) Put(ctx context.Context, db DB, token int64, key any, set ...Ass
 		s.text(" WHERE coalesce(" + seen + ", 0) < excluded." + t.fence)
 		s.text(" OR " + seen + " = excluded." + t.fence + " AND (" + seenHolder + " IS NULL OR " + seenHolder + " = excluded." + t.holder + ")")
 	}
-	return t.run(ctx, db, "put", s, token, key)
+	return t.run(ctx, db, opPut, s, token, key)
 }
 
 // insert builds the INSERT statement for a new row.
@@ -243,7 +266,7 @@ func (t *Table) putInSteps(ctx context.Context, db DB, token int64, key any, set
 	if _, err := db.ExecContext(ctx, s.query.String(), s.args...); err != nil {
 		return t.wrapError(ctx, "put", err)
 	}
-	err := t.update(ctx, db, token, key, set)
+	err := t.update(ctx, db, opPut, token, key, set)
 	if errors.Is(err, ErrNoRow) {
 		return fmt.Errorf("fence: put %s: cannot insert the row: another row has the same value in a unique column", t.table)
 	}
@@ -251,6 +274,7 @@ func (t *Table) putInSteps(ctx context.Context, db DB, token int64, key any, set
 }
 
 // Seen returns the largest token that has written the row, or 0 if none has.
+// It is an ordinary read, so in a transaction it uses or opens the snapshot.
 // The error is [ErrNoRow] or the database's.
 func (t *Table) Seen(ctx context.Context, db DB, key any) (int64, error) {
 	seen, _, err := t.readFence(ctx, db, key, "")
@@ -274,20 +298,10 @@ func (t *Table) readFence(ctx context.Context, db DB, key any, lockClause string
 }
 
 // run executes a conditional write. If no row changes, it finds out why, and retries if that is safe.
-func (t *Table) run(ctx context.Context, db DB, op string, s *statement, token int64, key any) error {
+func (t *Table) run(ctx context.Context, db DB, op operation, s *statement, token int64, key any) error {
 	for attempt := range maxAttempts {
-		res, err := db.ExecContext(ctx, s.query.String(), s.args...)
-		if err != nil {
-			return t.wrapError(ctx, op, err)
-		}
-		n, err := res.RowsAffected()
-		switch {
-		case err != nil:
-			return fmt.Errorf("fence: %s %s: the driver doesn't report the number of changed rows: %w", op, t.table, err)
-		case n > 1:
-			return invalid("%s changed %d rows of %s: key column %s is not unique", op, n, t.table, t.key)
-		case n == 1:
-			return nil
+		if changed, err := t.write(ctx, db, op, s); err != nil || changed {
+			return err
 		}
 		lockClause := ""
 		if t.dialect == MySQL { // in a transaction, a plain SELECT would read an old snapshot
@@ -295,7 +309,7 @@ func (t *Table) run(ctx context.Context, db DB, op string, s *statement, token i
 		}
 		seen, holder, err := t.readFence(ctx, db, key, lockClause)
 		switch {
-		case errors.Is(err, ErrNoRow) && op == "put": // deleted since, or a trigger skipped the insert
+		case errors.Is(err, ErrNoRow) && op == opPut && t.dialect != MySQL: // deleted since, or a trigger skipped the insert
 		case err != nil:
 			return err
 		case seen > token, seen == token && holder != "" && holder != t.by:
@@ -303,11 +317,21 @@ func (t *Table) run(ctx context.Context, db DB, op string, s *statement, token i
 		}
 		// MySQL doesn't count a row that already had these values.
 		unchanged := t.dialect == MySQL && seen == token && holder == t.by
-		if unchanged && attempt > 0 {
+		rowExisted := attempt > 0 || op == opPut // before the write, which therefore matched it
+		if unchanged && (rowExisted || op == opClaim) {
 			return nil
 		}
 		// Either the row changed between the two statements, or a trigger has handled the write.
 		// A retry is safe only in the first case.
+		switch inTransaction, err := t.inMySQLTransaction(ctx, db); {
+		case err != nil:
+			return t.wrapError(ctx, string(op), err)
+		case inTransaction:
+			if changed, err := t.writeOrUndo(ctx, db, op, s); err != nil || changed || unchanged {
+				return err
+			}
+			return t.divertedError(op)
+		}
 		switch kind, err := t.kind(ctx, db); {
 		case err != nil:
 			return err
@@ -317,13 +341,34 @@ func (t *Table) run(ctx context.Context, db DB, op string, s *statement, token i
 		case kind == triggered && unchanged:
 			return nil
 		case kind != plain:
-			return fmt.Errorf("%w: fence: %s %s: no row changed although the token is not stale; "+
-				"a trigger or rule may have skipped or redirected the write, so it was not retried: "+
-				"read the row, and fence a table whose triggers keep the write", holdfast.ErrUncertain, op, t.table)
+			return t.divertedError(op)
 		}
 	}
 	return fmt.Errorf("fence: %s %s: no row changed in %d attempts although the token is not stale: "+
 		"check for a row security policy, or a writer that lowers the fence or deletes the row", op, t.table, maxAttempts)
+}
+
+// write executes a conditional write once, and reports whether it changed the row.
+func (t *Table) write(ctx context.Context, db DB, op operation, s *statement) (changed bool, err error) {
+	res, err := db.ExecContext(ctx, s.query.String(), s.args...)
+	if err != nil {
+		return false, t.wrapError(ctx, string(op), err)
+	}
+	n, err := res.RowsAffected()
+	switch {
+	case err != nil:
+		return false, fmt.Errorf("fence: %s %s: the driver doesn't report the number of changed rows: %w", op, t.table, err)
+	case n > 1:
+		return false, invalid("%s changed %d rows of %s: key column %s is not unique", op, n, t.table, t.key)
+	}
+	return n == 1, nil
+}
+
+// divertedError is the error of a write that a trigger or rule may have handled.
+func (t *Table) divertedError(op operation) error {
+	return fmt.Errorf("%w: fence: %s %s: no row changed although the token is not stale; "+
+		"a trigger or rule may have skipped or redirected the write, so it was not retried: "+
+		"read the row, and fence a table whose triggers keep the write", holdfast.ErrUncertain, op, t.table)
 }
 
 // wrapError wraps a statement's error. It adds the cause of a canceled ctx, such as holdfast.ErrLost.
