@@ -56,7 +56,8 @@ func TestFence(t *testing.T) {
 		home := d.home(t)
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
-			db := d.start(t, home)
+			s := d.start(t, home)
+			db := s.db
 			t.Run("Tokens", func(t *testing.T) { tokens(t, d.table(t, db, "a", "")) })
 			t.Run("Holders", func(t *testing.T) { holders(t, d.table(t, db, "b", "holder")) })
 			t.Run("Transaction", func(t *testing.T) { transaction(t, d.table(t, db, "c", "")) })
@@ -65,8 +66,20 @@ func TestFence(t *testing.T) {
 			t.Run("DivertingTrigger", func(t *testing.T) { d.divertingTrigger(t, db) })
 			t.Run("SmallColumns", func(t *testing.T) { d.smallColumns(t, db) })
 			t.Run("MisspeltNames", func(t *testing.T) { d.misspeltNames(t, db) })
+			t.Run("SmallColumnsOfViews", s.smallColumnsOfViews)
+			t.Run("SeesEarlierHoldersCommit", s.seesEarlierHoldersCommit)
+			t.Run("TriggerRunsOnceInTransaction", s.triggerRunsOnceInTransaction)
+			t.Run("InsertedDuringTransaction", s.insertedDuringTransaction)
 			if d.dialect == fence.Postgres {
 				t.Run("Pgx", func(t *testing.T) { d.withPgx(t, db) })
+				t.Run("RepeatableReadFailsOnlyOnConflict", s.repeatableReadFailsOnlyOnConflict)
+				t.Run("HiddenCatalogAbortsNothing", s.hiddenCatalogAbortsNothing)
+				t.Run("ForbiddenSchemaIsReported", s.forbiddenSchemaIsReported)
+			} else {
+				t.Run("UnchangedRowOpensNoSnapshot", s.unchangedRowOpensNoSnapshot)
+				t.Run("SmallColumnWithColumnPrivileges", s.smallColumnWithColumnPrivileges)
+				t.Run("ColumnIsFoundInAnyQuoting", s.columnIsFoundInAnyQuoting)
+				t.Run("DeadlockIsReported", s.deadlockIsReported)
 			}
 		})
 	}

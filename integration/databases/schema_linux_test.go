@@ -33,8 +33,12 @@ func (d database) divertingTrigger(t *testing.T, db *sql.DB) {
 		x.execute(t, `CREATE FUNCTION diverted.f() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN `+record+` RETURN NULL; END'`,
 			`CREATE TRIGGER u BEFORE UPDATE ON TABLE FOR EACH ROW EXECUTE FUNCTION diverted.f()`)
 	}
-	for token := int64(1); token <= 2; token++ {
-		err := x.Update(t.Context(), db, token, "a", fence.Expr("stock", "stock - 10"))
+	conn, err := db.Conn(t.Context()) // unlike a pool, it could be in a transaction
+	require.NoError(t, err)
+	defer func() { require.NoError(t, conn.Close()) }()
+	for i, via := range []fence.DB{db, db, conn} {
+		token := int64(i + 1)
+		err := x.Update(t.Context(), via, token, "a", fence.Expr("stock", "stock - 10"))
 		var runs int64
 		require.NoError(t, db.QueryRowContext(t.Context(), `SELECT count(*) FROM diverted.ledger`).Scan(&runs))
 		require.Equal(t, token, runs)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -84,8 +85,25 @@ func (d database) home(t *testing.T) string {
 	return home
 }
 
+// server is a running database.
+type server struct {
+	database
+	db  *sql.DB // of the administrator
+	dir string
+}
+
+// connectAs returns a pool of connections of a user who has no password.
+func (s server) connectAs(t *testing.T, user string) *sql.DB {
+	t.Helper()
+	dsn := strings.NewReplacer("root@", user+"@", "user=postgres", "user="+user).Replace(s.dsn)
+	db, err := sql.Open(s.driver, fmt.Sprintf(dsn, s.dir))
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	return db
+}
+
 // start starts a database for the duration of a test.
-func (d database) start(t *testing.T, home string) *sql.DB {
+func (d database) start(t *testing.T, home string) server {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "db") // a socket's path must be short
 	require.NoError(t, err)
@@ -121,5 +139,5 @@ func (d database) start(t *testing.T, home string) *sql.DB {
 		defer cancel()
 		return db.PingContext(ctx) == nil
 	}, "%s doesn't reply", d.name)
-	return db
+	return server{d, db, dir}
 }
