@@ -221,6 +221,7 @@ func (s *settings) newReporter() *report.Reporter {
 		HasLogger:  svc.HasLogger(),
 		Repeats:    &svc.Repeats,
 		Sources:    svc.ReportSources,
+		Permits:    &svc.Permits,
 		Break:      s.breakDeadlocks,
 		OnDeadlock: func(c report.Cycle, now int64) error { return inspect.Reader{Services: svc}.Announce(c, now) },
 	})

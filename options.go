@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/lease"
+	"github.com/holdfast-go/holdfast/internal/restarts"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/slip"
 	"github.com/holdfast-go/holdfast/internal/throttle"
@@ -44,6 +45,7 @@ type settings struct {
 	idle      time.Duration // of the pub/sub connection; 0 means the default
 	sharding  ShardedPubSub
 	replicas  transport.Replicas
+	restarts  restarts.Policy
 	shedAbove int
 	label     string
 
@@ -166,6 +168,17 @@ func WithPubSubIdleTimeout(d time.Duration) Option {
 // whose result was evicted then runs again, and nothing reports that. By default they fail with [ErrEvicts] there.
 func WithoutEvictionCheck() Option {
 	return validOption(func(s *settings) { s.ignoresEviction = true })
+}
+
+// WithoutRestartPause lets the client grant locks and permits at once after Redis has restarted. By default it grants none for
+// 3 s, so calls with a shorter deadline fail even if the restart has lost nothing; see [restarts].
+//
+// Holders still notice the restart and check their holds. If Redis has lost a lock, two holders then overlap for about a second. So
+// use the option for a server with appendfsync always, for locks that only save work, and in tests that restart a server.
+//
+// [restarts]: https://github.com/holdfast-go/holdfast/blob/main/docs/reliability.md#restarts
+func WithoutRestartPause() Option {
+	return validOption(func(s *settings) { s.restarts = restarts.KeepsGranting })
 }
 
 // WithoutReplicas makes the client wait for no replica. A failover can then give a lock two holders, and lose permits,

@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/checkup"
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/dial"
+	"github.com/holdfast-go/holdfast/internal/restarts"
 	"github.com/holdfast-go/holdfast/internal/slip"
 )
 
@@ -136,6 +138,29 @@ func (s *settings) warn(longDelays []dial.Delay) (checks []checkup.Check) {
 		add(checkup.Replicas, core.UnitWarning("the timeout of WithReplicas", d))
 	}
 	return checks
+}
+
+// deniedInfoWarning returns the warning for a user who may not run INFO. It returns false if the options accept both risks.
+func (s *settings) deniedInfoWarning() (_ core.Warning, applies bool) {
+	var risks []string
+	if s.restarts == restarts.Pauses {
+		risks = append(risks, "a restart of Redis can give a lock two holders")
+	}
+	if !s.ignoresEviction {
+		risks = append(risks, "idempotent work can run twice after an eviction")
+	}
+	return core.Warning{
+		Level:   slog.LevelWarn,
+		Message: "this user may not run INFO",
+		Detail:  "without INFO, " + strings.Join(risks, ", and "),
+		Advice:  "add +info to this user's ACL, after any -@dangerous",
+	}, len(risks) > 0
+}
+
+func (s *settings) warnOfDeniedInfo() {
+	if w, applies := s.deniedInfoWarning(); applies {
+		s.svc.Setup.Warn(w.Message, w)
+	}
 }
 
 func longDelayWarning(d dial.Delay) core.Warning {

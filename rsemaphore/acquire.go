@@ -99,7 +99,7 @@ func (e *Expirable) acquire(ctx context.Context, n int, opts []Option, blocking 
 	}
 	options.CallSite = cmp.Or(options.CallSite, hold.CallSiteAt(2))
 	a := e.newAcquisition(opAcquire, n, options)
-	acquire := func() error { return options.Explain(a.acquireAll(ctx, e.request(int64(n), options, blocking))) }
+	acquire := func() error { return e.explain(a.acquireAll(ctx, e.request(int64(n), options, blocking)), options) }
 	undo := func() error { return e.releaseExisting(ctx, a.ids) }
 	return a.run(ctx, acquire, undo)
 }

@@ -222,3 +222,11 @@ func (s counter) validateTTL(opName string, d time.Duration) (int64, error) {
 	s.svc.Setup.CheckUnit("the TTL of a semaphore", d)
 	return lease.Round(d).Milliseconds(), nil
 }
+
+// explain completes the error of an acquisition.
+func (c *counter) explain(err error, options hold.Options) error {
+	if options.Wait > 0 {
+		err = c.obj.ExplainBusy(opAcquire, err, func() bool { return c.svc.Permits.Has(c.obj.RedisKey()) })
+	}
+	return options.Explain(err)
+}

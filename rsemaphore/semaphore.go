@@ -121,9 +121,9 @@ func (s *Semaphore) acquire(ctx context.Context, n int64, opts []Option, blockin
 	request.Acquirer = countAcquirer{s}
 	_, err := s.obj.Acquire(ctx, object.Caller{Kind: "semaphore", Site: hold.CallSiteAt(2)}, request)
 	if err == nil {
-		s.svc.Reports.CountPermits(s.obj.RedisKey(), n)
+		s.svc.Permits.Count(s.obj.RedisKey(), n)
 	}
-	err = options.Explain(err)
+	err = s.explain(err, options)
 	isReported := false
 	defer func() {
 		if err == nil && !isReported { // the observer has called runtime.Goexit, so nobody would release them
@@ -187,7 +187,7 @@ func (s *Semaphore) release(ctx context.Context, n int64, ifExists bool) (bool, 
 	if err := s.validateCount(opRelease, n, 1); err != nil {
 		return false, err
 	}
-	s.svc.Reports.CountPermits(s.obj.RedisKey(), -n)
+	s.svc.Permits.Count(s.obj.RedisKey(), -n)
 	existed, err := s.mutateAdd(ctx, opRelease, n, s.releaseOp(n, ifExists))
 	if existed || errors.Is(err, errs.ErrUncertain) || errors.Is(err, errs.ErrUnavailable) {
 		s.svc.Emit(hold.Released{Subject: s.subject(ctx, n), Err: err})

@@ -25,16 +25,17 @@ const killTime = 5 * time.Second
 const defaultLease = 45 * time.Second
 
 type runCmd struct {
-	Wait            waitFlag       `placeholder:"D" help:"Wait up to D for the lock (30s, 1h30m), or without a limit (--wait forever). Default: try once."`
-	AtLeast         time.Duration  `placeholder:"D" help:"Keep the lock reserved for at least D from the start of COMMAND, even if it exits sooner. Use this for a job in the crontab of several machines."`
-	AtMost          time.Duration  `placeholder:"D" help:"Terminate COMMAND if it is still running after D. The lock is released when its process group has exited, at the latest 5s after --grace. Unlike with --lease, the lock is free soon if this machine dies."`
-	Quiet           bool           `short:"q" help:"If the lock is held or reserved, print nothing and exit with 0. Errors are still reported."`
-	Lease           *time.Duration `placeholder:"D" xor:"lease" help:"Use a fixed lease of D, without renewal. COMMAND is terminated if it is still running when the lease expires."`
-	Watchdog        *time.Duration `placeholder:"D" xor:"lease" help:"Use a lease of D, renewed every D/3 while COMMAND runs. If this machine dies, the lock expires within D. Default: 45s."`
-	Grace           time.Duration  `default:"10s" placeholder:"D" help:"Time that the processes of COMMAND get to exit before SIGKILL. If renewals fail on Unix, it begins before the lease ends, by at most a third of the lease. During any time beyond that, or after any other loss, another process may hold the lock. 0s kills immediately. Default: ${default}."`
-	WithoutReplicas bool           `help:"Wait for no replica. A failover can then give the lock to a second holder. Default: wait for every replica that keeps up."`
-	Name            string         `arg:"" type:"name" help:"Name of the lock."`
-	Command         []string       `arg:"" passthrough:"partial" help:"Command and its arguments, preferably after --."`
+	Wait                waitFlag       `placeholder:"D" help:"Wait up to D for the lock (30s, 1h30m), or without a limit (--wait forever). Default: try once."`
+	AtLeast             time.Duration  `placeholder:"D" help:"Keep the lock reserved for at least D from the start of COMMAND, even if it exits sooner. Use this for a job in the crontab of several machines."`
+	AtMost              time.Duration  `placeholder:"D" help:"Terminate COMMAND if it is still running after D. The lock is released when its process group has exited, at the latest 5s after --grace. Unlike with --lease, the lock is free soon if this machine dies."`
+	Quiet               bool           `short:"q" help:"If the lock is held or reserved, print nothing and exit with 0. Errors are still reported."`
+	Lease               *time.Duration `placeholder:"D" xor:"lease" help:"Use a fixed lease of D, without renewal. COMMAND is terminated if it is still running when the lease expires."`
+	Watchdog            *time.Duration `placeholder:"D" xor:"lease" help:"Use a lease of D, renewed every D/3 while COMMAND runs. If this machine dies, the lock expires within D. Default: 45s."`
+	Grace               time.Duration  `default:"10s" placeholder:"D" help:"Time that the processes of COMMAND get to exit before SIGKILL. If renewals fail on Unix, it begins before the lease ends, by at most a third of the lease. During any time beyond that, or after any other loss, another process may hold the lock. 0s kills immediately. Default: ${default}."`
+	WithoutReplicas     bool           `help:"Wait for no replica. A failover can then give the lock to a second holder. Default: wait for every replica that keeps up."`
+	WithoutRestartPause bool           `help:"Take the lock at once after Redis has restarted. If Redis has lost the lock, two holders can then overlap for about a second. Default: pause for 3s."`
+	Name                string         `arg:"" type:"name" help:"Name of the lock."`
+	Command             []string       `arg:"" passthrough:"partial" help:"Command and its arguments, preferably after --."`
 }
 
 //go:embed run_help.txt
@@ -129,6 +130,9 @@ func (c *runCmd) open(p *program) (*holdfast.Client, error) {
 	opts := []holdfast.Option{p.allowForSlowRedis(context.Background(), asURLAllows), holdfast.WithLease(c.renewedLease())}
 	if c.WithoutReplicas {
 		opts = append(opts, holdfast.WithoutReplicas())
+	}
+	if c.WithoutRestartPause {
+		opts = append(opts, holdfast.WithoutRestartPause())
 	}
 	if p.verbose {
 		opts = append(opts, holdfast.WithLogger(p.logger()))

@@ -60,6 +60,7 @@ type Services struct {
 	Instruments []Instrumentation
 	// Reports publishes slow waits and long holds. It is nil if that is turned off.
 	Reports *report.Reporter
+	Permits report.HeldPermits
 
 	registries sync.Map   // kind -> Registry
 	events     task.Queue // events that no call of the user's caused

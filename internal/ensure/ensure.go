@@ -101,6 +101,10 @@ func (e *ensurer[T]) await(ctx context.Context) (T, error) {
 	if deadlock := context.Cause(waitCtx); err != nil && deadlock != nil && ctx.Err() == nil {
 		err = deadlock
 	}
+	if err != nil && ctx.Err() != nil && !errors.Is(err, errs.ErrUnavailable) && !e.isCreating.Load() && !e.lock.HeldLocally(hold.Ordinary) {
+		obj := e.lock.Object() // the attempt goes on without its caller, so its error is yet to come
+		err = errs.WithLastError(err, obj.Svc.Runner.Server(obj.RedisKey()).Err())
+	}
 	err = e.options.Explain(err)
 	e.endWait(err)
 	if last.panicked {

@@ -64,6 +64,9 @@ func (c *Call) Finish(ctx context.Context) (hold.Impl, error) {
 		panic(p.value)
 	}
 	if c.err != nil {
+		if c.req.blocks {
+			c.err = c.lock.obj.ExplainBusy("lock", c.err, c.entry.isHeld)
+		}
 		options := hold.Options{Wait: c.req.maxWait, Inner: c.req.inner}
 		c.err = options.Explain(c.lock.explain(ctx, c.err))
 		c.report(nil)

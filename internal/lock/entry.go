@@ -117,6 +117,12 @@ func (e *entry) dropActivityLocked() {
 // isHeldLocked reports whether a grant is live, or expired but within its safety margin.
 func (e *entry) isHeldLocked() bool { return e.grants.len() > 0 || e.lapsed != nil }
 
+func (e *entry) isHeld() bool {
+	e.lock()
+	defer e.unlock()
+	return e.isHeldLocked()
+}
+
 // holdsLocked returns the number of live and lapsed grants.
 func (e *entry) holdsLocked() counts { return e.grants.live.plus(e.lapsed.counts()) }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/numbered"
 	"github.com/holdfast-go/holdfast/internal/report"
@@ -70,6 +71,20 @@ func (o *Object) Acquire(ctx context.Context, caller Caller, request wait.Reques
 		err = o.replyError(ctx, request.What, foreign.Reply)
 	}
 	return grant, err
+}
+
+// ExplainBusy returns the error of an acquisition that has waited, and has ended with err. In a pause, other clients' grants stay in
+// Redis although they don't count, so a busy reply proves no holder. The error is then that of the pause, unless this client
+// holds the name itself.
+func (o *Object) ExplainBusy(op string, err error, isHeldLocally func() bool) error {
+	busy, isBusy := errors.AsType[*errs.NotAcquiredError](err)
+	if !isBusy || busy.Unset {
+		return err
+	}
+	if pause := o.Svc.Runner.Server(o.key).Pause(); pause != nil && !isHeldLocally() {
+		return errs.Failed(op, o.name, pause, false)
+	}
+	return err
 }
 
 // Releasing is wait.Loop.Releasing for the object.

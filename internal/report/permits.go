@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// maxCountedNames bounds the memory of heldPermits. A plain semaphore's permits may never be released by their process.
+// maxCountedNames bounds the memory of HeldPermits. A plain semaphore's permits may never be released by their process.
 const maxCountedNames = 16_384
 
 // maxEmptiedNames does the same for the names whose last permit was released.
 const maxEmptiedNames = 1024
 
-// heldPermits counts the permits that a client has acquired and not released, for the hint in a slow wait's record.
-type heldPermits struct {
+// HeldPermits counts the permits that a client has acquired and not released, to explain a wait. The zero value is ready to use.
+type HeldPermits struct {
 	mu        sync.Mutex
 	byKey     map[string]permitCount
 	emptiedAt map[string]time.Time // of some names without permits
@@ -24,12 +24,16 @@ type permitCount struct {
 	releasedAt time.Time // zero if no release is known
 }
 
-// CountPermits records that the client has acquired n permits of a semaphore, or has given up -n. r may be nil.
-func (r *Reporter) CountPermits(key string, n int64) {
-	if r == nil {
-		return
-	}
-	p := &r.permits
+// Has reports whether the client holds a permit of the semaphore with the given key.
+func (p *HeldPermits) Has(key string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	_, isHeld := p.byKey[key]
+	return isHeld
+}
+
+// Count records that the client has acquired n permits of a semaphore, or has given up -n.
+func (p *HeldPermits) Count(key string, n int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	count, isKnown := p.byKey[key]
@@ -62,7 +66,7 @@ func (r *Reporter) CountPermits(key string, n int64) {
 
 // mayBlock reports whether the client's own permits may be what blocks a wait: it holds some, and has released none for Stuck.
 // A name without permits can be forgotten, so permits that are younger than the wait may have followed a release.
-func (p *heldPermits) mayBlock(w *waitGroup) bool {
+func (p *HeldPermits) mayBlock(w *waitGroup) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	count, isHeld := p.byKey[w.Key]

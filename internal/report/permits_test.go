@@ -8,11 +8,11 @@ import (
 )
 
 func TestPermitsThatAreNeverReleasedTakeBoundedMemory(t *testing.T) {
-	r := New(Config{})
+	var p HeldPermits
 	for i := range 2 * maxCountedNames {
 		key := strconv.Itoa(i)
-		r.CountPermits(key, 1)
-		require.EqualValues(t, 1, r.permits.byKey[key].held)
+		p.Count(key, 1)
+		require.EqualValues(t, 1, p.byKey[key].held)
 	}
-	require.Len(t, r.permits.byKey, maxCountedNames)
+	require.Len(t, p.byKey, maxCountedNames)
 }

@@ -25,6 +25,7 @@ type Config struct {
 	Tasks   *task.Group
 	Log     *slog.Logger
 	Sources func() []Source
+	Permits *HeldPermits
 	// HasLogger means that Log is the user's. Otherwise Repeats limits the records of slow waits.
 	HasLogger bool
 	Repeats   *repeat.Limit
@@ -47,7 +48,6 @@ const (
 type Reporter struct {
 	cfg        Config
 	calls      calls
-	permits    heldPermits
 	lastWaitID atomic.Uint64
 	lastSeq    atomic.Uint64
 	awake      atomic.Bool // Wake was called since the last snapshot began

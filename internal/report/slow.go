@@ -36,7 +36,7 @@ func (r *Reporter) dueWaits(s *Snapshot) []slowWait {
 	var waits []slowWait
 	for _, g := range slices.Concat(s.waits, s.unpublished) {
 		if g.Role != hold.Standing && r.slowLimit.covers(s, g) {
-			waits = append(waits, slowWait{g, r.causeOf(g), r.permits.mayBlock(g)})
+			waits = append(waits, slowWait{g, r.causeOf(g), r.cfg.Permits.mayBlock(g)})
 		}
 	}
 	return r.slowLimit.due(waits)

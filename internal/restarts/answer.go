@@ -34,5 +34,5 @@ func ParseAnswer(info string) (a Answer, ok bool) {
 			a.HasIOThreads = value == "1"
 		}
 	}
-	return a, a.RunID != ""
+	return a, a.RunID != "" && a.RunID != "0" // ElastiCache Serverless always reports 0
 }

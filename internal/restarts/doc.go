@@ -8,7 +8,7 @@
 // # Terms
 //
 //   - A question is INFO server. A full question has INFO replication too.
-//   - A server is young if its uptime is below 30 s.
+//   - A server is young if its uptime is below 30 s, or if it refuses scripts because it loads its data or its cluster is down.
 //   - A candidate is a run ID that is new, young, and has yet to be seen a second time.
 //
 // # What a restart is
@@ -29,11 +29,12 @@
 //
 // A restart can take 20 ms, and go-redis replaces a closed connection without an error, also for the application's commands. So
 // an answer covers later grants only while the [Pools] stay the same. Otherwise a grant carries a question, or one follows it.
+// One also follows a busy reply, so that the pause begins then, and not with a later call.
 //
 // # When the pause begins
 //
-// It begins with the first script that works after the restart was found. INFO also works while a server loads its data, or its
-// cluster is down, and the earlier holders can't check their holds then.
+// It begins once the restart was found and a script has worked on the new server. INFO also works while a server loads its data, or its
+// cluster is down, and the earlier holders can't check their holds then. With [KeepsGranting] there is no pause.
 //
 // # Without an answer
 //

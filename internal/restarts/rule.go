@@ -46,10 +46,20 @@ const (
 	hidden                  // the server doesn't answer
 )
 
+// Policy is what a client does after a restart, besides checking its holds.
+type Policy uint8
+
+// The values of Policy.
+const (
+	Pauses Policy = iota
+	KeepsGranting
+)
+
 // Rule is what one client knows about the restarts of one server. It is safe for concurrent use.
 type Rule struct {
 	log     *slog.Logger
 	lineage *Lineage
+	policy  Policy
 
 	mu         sync.Mutex
 	state      state
@@ -60,7 +70,8 @@ type Rule struct {
 	churnUntil time.Time
 	churnLeft  int // for how many more batches an unforeseen change is the second
 	candidate  string
-	changes    int // new run IDs in a row
+	serving    string // the latest run ID that has answered beside a script that has run
+	changes    int    // new run IDs in a row
 
 	hangUps         int
 	backoff         time.Duration
@@ -86,13 +97,15 @@ func (p *pause) advance(b *Batch) {
 	case !b.RepliedAt.Before(p.awaitsUntil), b.SentAt.Before(p.foundAt):
 	case b.Service == Served:
 		p.awaitsUntil, p.endsAt = time.Time{}, b.RepliedAt.Add(Pause)
-	case b.Service == Unserved:
+	case b.Service.hasFailed():
 		p.awaitsUntil = b.RepliedAt.Add(youth)
 	}
 }
 
 // New returns the rule for a server that has yet to be asked.
-func New(log *slog.Logger, lineage *Lineage) *Rule { return &Rule{log: log, lineage: lineage} }
+func New(log *slog.Logger, lineage *Lineage, policy Policy) *Rule {
+	return &Rule{log: log, lineage: lineage, policy: policy}
+}
 
 // IsPaused reports whether the pause after a restart has begun, and not ended.
 func (r *Rule) IsPaused(now time.Time) bool {
@@ -149,7 +162,7 @@ func (r *Rule) Observe(b *Batch) (next Next) {
 		}
 	case NoResponse:
 	}
-	if b.Service == Served && r.lastService == Unserved && r.hangUps > 0 { // those may have been an outage, which has ended
+	if b.Service == Served && r.lastService.hasFailed() && r.hangUps > 0 { // those may have been an outage, which has ended
 		r.askAt = b.RepliedAt
 	}
 	r.lastService = cmp.Or(b.Service, r.lastService)
@@ -187,7 +200,10 @@ func (r *Rule) hideLocked(now time.Time, backoff time.Duration) {
 // onAnswerLocked reports whether the answer of b proves its server to be a known one, and whether it has only now become so in
 // the place of another.
 func (r *Rule) onAnswerLocked(b *Batch) (isProven, isSuccessor bool) {
-	id, isYoung := b.Answer.RunID, b.Answer.Uptime < youth
+	id, isYoung := b.Answer.RunID, b.Answer.Uptime < youth || b.Service == Starting
+	if b.Service == Served {
+		r.serving = id
+	}
 	if b.SentAt.Sub(r.answeredAt) > changeGap {
 		r.changes = 0
 	}
@@ -225,9 +241,17 @@ func (r *Rule) onAnswerLocked(b *Batch) (isProven, isSuccessor bool) {
 func (r *Rule) acceptLocked(b *Batch, mayBeRestart bool) {
 	r.runIDs = append(r.runIDs[max(len(r.runIDs)+1-maxRunIDs, 0):], b.Answer.RunID)
 	r.history, r.candidate = "", ""
-	if mayBeRestart && !r.lineage.isPromoted(b) {
-		r.pause = pause{foundAt: b.SentAt, awaitsUntil: b.RepliedAt.Add(youth)}
-		// The client's logger only queues a record.
-		r.log.WarnContext(repeat.Usually(), "holdfast: the server has restarted; holds are checked, and nothing is granted for 3 s", "uptime", b.Answer.Uptime)
+	if !mayBeRestart || r.lineage.isPromoted(b) {
+		return
+	}
+	// The client's logger only queues a record.
+	if r.policy == KeepsGranting {
+		r.log.WarnContext(repeat.Usually(), "holdfast: the server has restarted; holds are checked", "uptime", b.Answer.Uptime)
+		return
+	}
+	r.log.WarnContext(repeat.Usually(), "holdfast: the server has restarted; holds are checked, and nothing is granted for 3 s", "uptime", b.Answer.Uptime)
+	r.pause = pause{foundAt: b.SentAt, awaitsUntil: b.RepliedAt.Add(youth)}
+	if r.serving == b.Answer.RunID {
+		r.pause = pause{endsAt: b.RepliedAt.Add(Pause)}
 	}
 }

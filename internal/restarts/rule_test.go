@@ -32,7 +32,7 @@ func newBench(t *testing.T) *bench {
 
 func newUnasked(lineage *Lineage) *bench {
 	b := &bench{now: time.Unix(1e9, 0), service: Served}
-	b.Rule = New(slog.New(slog.NewTextHandler(&b.lines, nil)), lineage)
+	b.Rule = New(slog.New(slog.NewTextHandler(&b.lines, nil)), lineage, Pauses)
 	b.becomes("first", 0)
 	return b
 }
@@ -246,5 +246,25 @@ func TestParseAnswer(t *testing.T) {
 	a, _ = ParseAnswer("run_id:abc\r\n")
 	require.Equal(t, youth, a.Uptime)
 	_, ok = ParseAnswer("uptime_in_seconds:7\r\n")
+	require.False(t, ok)
+}
+
+// The holders can't check their holds during the load, however long it takes.
+func TestServerThatStillLoadsIsYoung(t *testing.T) {
+	b := newBench(t)
+	b.becomes("second", youth+10*time.Second)
+	b.service = Starting
+	b.grants()
+	b.pass(time.Second)
+	b.grants()
+	b.pass(5 * time.Second)
+	b.service = Served
+	require.Equal(t, Paused, b.grants().NewHolds)
+	b.pass(Pause)
+	require.Equal(t, Admitted, b.grants().NewHolds)
+}
+
+func TestRunIDOfZeroIsNone(t *testing.T) {
+	_, ok := ParseAnswer("run_id:0\r\nuptime_in_seconds:1\r\n")
 	require.False(t, ok)
 }

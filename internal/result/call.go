@@ -133,7 +133,7 @@ func (c *call) awaitAndRun(ctx context.Context, site hold.CallSite, opts []hold.
 			c.lock.Object().Svc.ReleaseOrLog(context.WithoutCancel(ctx), h)
 		}
 		return Outcome{Value: watch.Value(), Replayed: true}, nil
-	case errors.Is(err, errs.ErrNotAcquired) && ctx.Err() == nil: // the result may have been stored without a release that was seen
+	case (errors.Is(err, errs.ErrNotAcquired) || errors.Is(err, script.ErrPaused)) && ctx.Err() == nil: // the result may have been stored without a release that was seen
 		if value, found, loadErr := loadInTime(ctx, c.lock, c.lock.Object().Svc.CommandTimeout); found || loadErr != nil {
 			return Outcome{Value: value, Replayed: found}, loadErr
 		}

@@ -62,6 +62,8 @@ type Server interface {
 	Need() int
 	// MayWait reports whether Need is positive, or may become so with the next grant.
 	MayWait() bool
+	// Pause returns an ErrPaused if the client knows that no new hold counts now. Otherwise it returns nil.
+	Pause() error
 	// PausedAt returns when the server last answered a grant that didn't count because of a pause.
 	PausedAt() time.Time
 	// Err returns an ErrUnavailable if the latest command to the server has failed or is overdue, with no reply since, or if

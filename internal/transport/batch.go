@@ -61,13 +61,18 @@ func (b *batch) hasRun() bool {
 	})
 }
 
-// hasGrant reports whether one of the batch's scripts has granted something, among those whose call matches.
-func (b *batch) hasGrant(matches func(*command) bool) bool {
+// hasGrant reports whether one of the batch's scripts has granted something.
+func (b *batch) hasGrant() bool {
 	return slices.ContainsFunc(b.cmds, func(cmd redis.Cmder) bool {
 		c, ok := cmd.(*command)
-		return ok && c.isGrant != nil && matches(c) && c.Val() != nil && c.isGrant(c.Val())
+		return ok && c.isGrant != nil && c.Val() != nil && c.isGrant(c.Val())
 	})
 }
 
-func anyGrant(*command) bool    { return true }
-func isNewHold(c *command) bool { return c.isNewHold }
+// hasTriedNewHold reports whether the server has answered an attempt for a new hold, with a grant or as busy.
+func (b *batch) hasTriedNewHold() bool {
+	return slices.ContainsFunc(b.cmds, func(cmd redis.Cmder) bool {
+		c, ok := cmd.(*command)
+		return ok && c.isNewHold && c.Val() != nil
+	})
+}

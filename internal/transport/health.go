@@ -80,10 +80,21 @@ func (s *server) Err() error {
 	if s.isStalled() {
 		return script.ErrStalled
 	}
-	if s.restarts.IsPaused(time.Now()) {
-		return script.ErrRestarted
+	if err := s.Pause(); err != nil {
+		return err
 	}
-	return s.replicaErr()
+	return s.slowWaitErr()
+}
+
+// Pause implements script.Server.
+func (s *server) Pause() error {
+	switch {
+	case s.restarts.IsPaused(time.Now()):
+		return script.ErrRestarted
+	case s.replicas != nil && s.replicas.Need() > 0 && s.replicas.Status().IsSilent:
+		return fmt.Errorf("%w: %s", script.ErrSilentReplica, whenGivenUp)
+	}
+	return nil
 }
 
 // repliedLocked records a reply to b. A WAIT that has timed out is no progress, however many calls wait.

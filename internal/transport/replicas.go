@@ -172,7 +172,7 @@ func (t *Transport) informRule(s *server, b *batch) {
 		r.seen.LacksWait = Redact(r.err)
 		r.need, r.err = 0, nil
 	}
-	r.seen.HasGrant = r.need > 0 && b.hasGrant(anyGrant)
+	r.seen.HasGrant = r.need > 0 && b.hasGrant()
 	next := s.replicas.Observe(r.seen)
 	if probe := next.Probe; probe != nil {
 		t.cfg.Tasks.Go(func() { _ = t.probe(context.Background(), s, key, probe) }) // the rule has the outcome, and asks again
@@ -188,14 +188,11 @@ func lacksWait(err error) bool {
 	return mayConcernCommand(err) && !IsACLFailure(err) && (Unsupported(err, "wait") || hasAnyOf(replyText(err), "not support"))
 }
 
-// replicaErr is Err for a server whose grants wait for a silent replica. Until the first WAIT has timed out, the client can't
+// slowWaitErr is Err for a server whose grants may wait for a silent replica. Until the first WAIT has timed out, the client can't
 // tell that from a silent server.
-func (s *server) replicaErr() error {
+func (s *server) slowWaitErr() error {
 	if s.replicas == nil || s.replicas.Need() == 0 {
 		return nil
-	}
-	if s.replicas.Status().IsSilent {
-		return fmt.Errorf("%w: %s", script.ErrSilentReplica, whenGivenUp)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

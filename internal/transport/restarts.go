@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -80,27 +81,39 @@ func questionCommand(ctx context.Context) *redis.StringCmd {
 // The batch is still in flight, so the question can use its connection.
 func (t *Transport) coverGrants(ctx context.Context, s *server, b *batch) {
 	c := &b.cover
-	seen := restarts.Batch{SentAt: b.sentAt, Question: c.question, Pools: c.poolsAfter(s, b.route.opens), Service: restarts.Unserved}
-	if b.hasRun() {
-		seen.Service = restarts.Served
-	}
+	seen := restarts.Batch{SentAt: b.sentAt, Question: c.question, Pools: c.poolsAfter(s, b.route.opens), Service: b.service()}
 	var count *replicas.Count
 	if b.replication != nil {
 		count = b.replication.seen.Count
 	}
 	if c.answer != nil {
-		seen.Response, seen.Answer = responseOf(c.answer.Val(), c.answer.Err(), seen.Service)
+		seen.Response, seen.Answer = t.responseOf(c.answer.Val(), c.answer.Err(), seen.Service)
 	}
 	c.newHolds = t.observe(s, &seen, count)
-	for i := 0; i < maxFollowUps && c.newHolds == restarts.Unproven && b.hasGrant(isNewHold) && ctx.Err() == nil; i++ {
+	for i := 0; i < maxFollowUps && c.newHolds == restarts.Unproven && b.hasTriedNewHold() && ctx.Err() == nil; i++ {
 		c.newHolds, _ = t.ask(ctx, s, func(cmds []redis.Cmder) { // after an error, the holds stay unproven
 			b.route.pipeline(ctx, s.client, func(pipe redis.Pipeliner) { exec(ctx, pipe, cmds) })
 		})
 	}
 }
 
+// service returns what has become of the batch's scripts.
+func (b *batch) service() restarts.Service {
+	isStarting := func(cmd redis.Cmder) bool { return hasReplyPrefix(cmd.Err(), "LOADING", "CLUSTERDOWN") }
+	switch {
+	case b.hasRun():
+		return restarts.Served
+	case slices.ContainsFunc(b.cmds, isStarting):
+		return restarts.Starting
+	}
+	return restarts.Unserved
+}
+
 // responseOf interprets the outcome of a question. Beside a script that has run, any error reply is a refusal.
-func responseOf(info string, err error, service restarts.Service) (restarts.Response, restarts.Answer) {
+func (t *Transport) responseOf(info string, err error, service restarts.Service) (restarts.Response, restarts.Answer) {
+	if LacksPermission(err, "info") && t.cfg.InfoDenied != nil {
+		t.cfg.InfoDenied()
+	}
 	answer, ok := restarts.ParseAnswer(info)
 	switch {
 	case ok:
@@ -145,7 +158,7 @@ func (t *Transport) ask(ctx context.Context, s *server, send func([]redis.Cmder)
 	}
 	send(cmds)
 	text, _ := question.Val().(string)
-	seen.Response, seen.Answer = responseOf(text, question.Err(), restarts.NoScripts)
+	seen.Response, seen.Answer = t.responseOf(text, question.Err(), restarts.NoScripts)
 	admission := t.observe(s, &seen, countOf(info, seen.SentAt))
 	if seen.Response == restarts.Answered || seen.Response == restarts.Refused {
 		return admission, nil

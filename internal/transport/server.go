@@ -70,7 +70,7 @@ func (t *Transport) newServer(node, client redis.UniversalClient) *server {
 	if cfg.Replicas.Mode == KnownReplicas {
 		s.replicas = replicas.New(time.Now(), gate.Log, cfg.Sentinels != nil || t.cluster != nil)
 	}
-	s.restarts = restarts.New(gate.Log, &t.lineage)
+	s.restarts = restarts.New(gate.Log, &t.lineage, cfg.Restarts)
 	s.stop = context.AfterFunc(cfg.Tasks.Context(), s.onTimer) // all batches of a closed client leave
 	return s
 }

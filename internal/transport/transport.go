@@ -25,6 +25,7 @@ type Config struct {
 	Tasks    *task.Group // owns the commands that no caller waits for
 	Sharding script.Sharding
 	Replicas Replicas
+	Restarts restarts.Policy
 	// Sentinels is nil unless the go-redis client is a failover client that has it as a hook.
 	Sentinels *Sentinels
 	Timeouts  timeouts.Set
@@ -43,6 +44,8 @@ type Config struct {
 	Recovered func(disconnected bool)
 	// Replaced is called when another process has become a server, as after a restart. It must not block, and may be nil.
 	Replaced func(script.Server)
+	// InfoDenied is called whenever the ACL denies a question about a restart. It must not block, and may be nil.
+	InfoDenied func()
 }
 
 // Transport sends the commands of one client.
