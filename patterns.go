@@ -141,7 +141,10 @@ type Result struct {
 //
 // Every success of fn is stored, even if the hold has ended meanwhile. So if fn is interrupted before its work is done, it must
 // return an error. If fn fails or panics, or the process crashes, nothing is stored, and the next call runs fn again.
-// [Client.Shutdown] lets fn go on for up to one command timeout before it cancels the context.
+//
+// The context of fn is canceled with ctx, when the lock is lost, and after [Client.Shutdown] has waited for one command timeout.
+// So to stop a consumer, stop taking messages, and don't cancel ctx. Once the effect has begun, finish it with
+// context.WithoutCancel and a timeout, and return the success.
 //
 // While Redis is unavailable, fn isn't called. Once fn has succeeded, Idempotent waits for the result to be stored, for up to
 // the command timeout, even if ctx ends sooner. If Redis or its replicas don't confirm that, it still returns the result and
@@ -151,7 +154,8 @@ type Result struct {
 // results are waiting. It logs an error for each result that it gives up, and a duplicate runs fn again. The retries use the values
 // of ctx, so ctx must not be a pooled context such as a *gin.Context.
 //
-// A result is never replaced. If the lock was lost and another call has stored a different result, Idempotent returns that
+// If an outage outlasts the lease, a retry in another process can start before the result is stored. A result is never replaced.
+// If the lock was lost and another call has stored a different result, Idempotent returns that
 // result, and logs that the work has run twice. It logs an equal result too, unless its own command got no reply and may have stored it.
 //
 // Errors:
@@ -159,8 +163,7 @@ type Result struct {
 //   - [ErrNotAcquired] if another call is running, or if the caller holds the lock with that name.
 //   - The error of fn. That can be the ErrNotAcquired of another lock; NotAcquiredError.Name tells which lock was busy.
 //   - [ErrLost] or [ErrClosed], in addition to the error of fn, if the hold had ended or Shutdown had canceled fn.
-//   - [ErrLost] if fn has succeeded, but another call has the lock by then. [ErrDenied] if Redis refuses to store the result.
-//     In both cases Result.Value is still the value of fn, and the client keeps trying to store it.
+//   - [ErrDenied] if Redis refuses to store the result. Result.Value is still the value of fn.
 //   - [ErrNotReplicated] if the call finds a stored result, but too few replicas acknowledge that result. The call then
 //     returns this error instead of the result.
 //   - [ErrEvicts] if there is no result, and the server has evicted keys and may do so again. See [WithoutEvictionCheck].

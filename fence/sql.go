@@ -21,7 +21,8 @@ type DB interface {
 
 // Table fences the rows of an SQL table. Each row stores the largest token that has written it
 // in a 64-bit integer column. NULL and 0 mean that no holder has written the row yet. The first write reads the column's
-// type, so use one Table only with databases whose schemas agree. A type that can't be read is trusted.
+// type, so use one Table only with databases whose schemas agree. A type that can't be read is trusted. Before MySQL 8, that
+// includes the columns of views, and of users who have only column privileges.
 //
 // A write relies on the number of changed rows that the database reports. Triggers and rules may add
 // to a write, but must not skip or redirect it. If no row changes for that reason, the write is not

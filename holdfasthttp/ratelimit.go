@@ -92,7 +92,8 @@ var policyName = regexp.MustCompile(`^[\w.-]{1,64}$`)
 // A process that limits by itself counts in fixed windows, and never refuses a key that keeps within its limits. So in
 // each window it admits twice a limit's amount, plus the burst of a Rate. A window is as long as the limit's period, but
 // 20 hours for a Day and 27 days for a Month. The counts start at zero, also for changed limits. They are dropped when
-// Redis admits a request of the key, and are never added to the counts in Redis. The middleware keeps at most 100,000
+// Redis admits a request of the key, or has worked for ten minutes. They aren't added to the counts in Redis, but a check that
+// has timed out may still run there. The middleware keeps at most 100,000
 // counts, one for each key and limit. The requests of further keys pass.
 //
 // Unless Redis has failed, each response lists the key's limits as in draft 12 of [RateLimit header fields for HTTP]:

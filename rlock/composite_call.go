@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -65,8 +66,13 @@ func (l *composite) call(ctx context.Context, kind string, opts []Option, blocki
 	o.Inner = o.Inner || len(clients) > 0
 	c.memberOpts = o.ForMember()
 	h, err = acquire(c)
+	if errors.Is(err, errs.ErrReleased) && ctx.Err() == nil && slices.ContainsFunc(clients, isClosing) { // Shutdown has released a member
+		err = fmt.Errorf("%w: lock %s", errs.ErrClosed, errs.Quote(l.name))
+	}
 	return h, c.opts.Explain(err)
 }
+
+func isClosing(client *core.Services) bool { return task.IsClosed(client.Waits.Closed) }
 
 func (c *compositeCall) deadlinePassed() bool {
 	return !c.deadline.IsZero() && !time.Now().Before(c.deadline)

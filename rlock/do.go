@@ -22,18 +22,20 @@ func do(ctx context.Context, l Locker, fn func(ctx context.Context) error, opts 
 		return err
 	}
 	f := lease.NewFunction(h.innerContext(), h.Name(), lease.OriginOf(ctx), nil)
-	clients := h.clients()
+	holders, others := h.holders(), h.memberClients()
 	defer func() {
-		for _, client := range clients {
+		for _, client := range slices.Concat(holders, others) {
 			client.EndFunction(f)
 		}
 	}()
-	for _, client := range clients {
-		// A quorum goes on without a client that is closed.
-		if err := client.BeginFunction(ctx, f); err != nil && slices.Contains(h.holders(), client) {
+	for _, client := range holders {
+		if err := client.BeginFunction(ctx, f); err != nil {
 			client.ReleaseOrLog(ctx, h)
 			return err
 		}
+	}
+	for _, client := range others {
+		client.OfferFunction(f, func() bool { return slices.Contains(h.holders(), client) })
 	}
 	return hold.Do(h, fn, func() error { return h.Unlock(ctx) }, h.logFailedRelease)
 }
@@ -41,7 +43,7 @@ func do(ctx context.Context, l Locker, fn func(ctx context.Context) error, opts 
 // logFailedRelease is core.Services.LogFailedRelease for the first client of the hold. The release of a fake hold, which has
 // no client, fails only if the hold has ended.
 func (h *Hold) logFailedRelease(err error) {
-	if client := cmp.Or(h.clients()...); client != nil {
+	if client := cmp.Or(h.holders()...); client != nil {
 		client.LogFailedRelease(h.Name(), err)
 	}
 }
@@ -56,14 +58,13 @@ func (h *Hold) holders() (clients []*core.Services) {
 			clients = append(clients, member.holders()...)
 		}
 	}
-	return clients
+	return slices.Compact(clients)
 }
 
-// clients is holders, with the clients of the members that a quorum hasn't got. A client may appear more than once.
-func (h *Hold) clients() []*core.Services {
-	clients := h.holders()
+// memberClients returns the clients of all members of a composite hold, also of those that a quorum hasn't got.
+func (h *Hold) memberClients() []*core.Services {
 	if g, ok := h.impl.(*compositeHold); ok {
-		clients = append(clients, g.composite.clients()...)
+		return slices.Compact(g.composite.clients())
 	}
-	return slices.Compact(clients)
+	return nil
 }

@@ -155,7 +155,7 @@ func (h *Hold) checkUnit(what string, d time.Duration) {
 	if !slip.LacksUnit(d) {
 		return
 	}
-	if client := cmp.Or(h.clients()...); client != nil {
+	if client := cmp.Or(h.holders()...); client != nil {
 		client.Setup.CheckUnit(what, d)
 	}
 }

@@ -23,9 +23,14 @@ import (
 
 // functions are those that run under the holds of one client.
 type functions struct {
-	mu sync.Mutex
-	// running has for each function a channel that its end closes. The channel is nil until Shutdown needs it.
-	running map[*lease.Function]chan struct{}
+	mu      sync.Mutex
+	running map[*lease.Function]registration
+}
+
+type registration struct {
+	ended chan struct{} // closed at the function's end; nil until Shutdown needs it
+	// holds is nil if the function began with a hold of this client. See OfferFunction.
+	holds func() bool
 }
 
 // BeginFunction makes Shutdown wait for f, which is about to run with the context held, until EndFunction. It returns ErrClosed
@@ -37,13 +42,26 @@ func (s *Services) BeginFunction(ctx context.Context, f *lease.Function) error {
 	if task.IsClosed(closed) { // under the mutex, so that Shutdown sees every function that begins
 		return fmt.Errorf("%w: the function of %s was not called", errs.ErrClosed, errs.Quote(f.Name))
 	}
-	if s.functions.running == nil {
-		s.functions.running = make(map[*lease.Function]chan struct{})
-	}
-	if _, hasBegun := s.functions.running[f]; !hasBegun {
-		s.functions.running[f] = nil
-	}
+	s.functions.addLocked(f, registration{})
 	return nil
+}
+
+// OfferFunction is BeginFunction for a client that has no member of the function's quorum yet. Shutdown ignores f unless holds
+// reports that a member has joined since.
+func (s *Services) OfferFunction(f *lease.Function, holds func() bool) {
+	s.functions.mu.Lock()
+	defer s.functions.mu.Unlock()
+	s.functions.addLocked(f, registration{holds: holds})
+}
+
+// addLocked registers f, unless it is registered.
+func (fs *functions) addLocked(f *lease.Function, r registration) {
+	if fs.running == nil {
+		fs.running = make(map[*lease.Function]registration)
+	}
+	if _, hasBegun := fs.running[f]; !hasBegun {
+		fs.running[f] = r
+	}
 }
 
 // EndFunction records that f has returned, and that its hold is released. It may be called even if f hasn't begun.
@@ -51,7 +69,7 @@ func (s *Services) EndFunction(f *lease.Function) {
 	f.End()
 	s.functions.mu.Lock()
 	defer s.functions.mu.Unlock()
-	if ended := s.functions.running[f]; ended != nil {
+	if ended := s.functions.running[f].ended; ended != nil {
 		close(ended)
 	}
 	delete(s.functions.running, f)
@@ -67,14 +85,24 @@ func (s *Services) Protect(ctx context.Context, h hold.Impl, grace <-chan struct
 
 // runningFunctions returns the functions that are running, each with a channel that its end closes.
 func (s *Services) runningFunctions() map[*lease.Function]chan struct{} {
-	s.functions.mu.Lock()
-	defer s.functions.mu.Unlock()
-	for f, ended := range s.functions.running {
-		if ended == nil {
-			s.functions.running[f] = make(chan struct{})
+	ends := make(map[*lease.Function]chan struct{})
+	for f, r := range s.functions.snapshot() {
+		if r.holds == nil || r.holds() {
+			ends[f] = r.ended
 		}
 	}
-	return maps.Clone(s.functions.running)
+	return ends
+}
+
+func (fs *functions) snapshot() map[*lease.Function]registration {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	for f, r := range fs.running {
+		if r.ended == nil {
+			fs.running[f] = registration{ended: make(chan struct{}), holds: r.holds}
+		}
+	}
+	return maps.Clone(fs.running)
 }
 
 // AwaitGrace blocks while a function with a grace is running, for at most the command timeout and half of the time that ctx has
@@ -106,6 +134,11 @@ func (s *Services) graces() (graces []<-chan struct{}) {
 		}
 	}
 	return graces
+}
+
+// hasHoldingFunction reports whether a function has yet to begin the release of its hold.
+func (s *Services) hasHoldingFunction() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(s.runningFunctions())), (*lease.Function).IsHolding)
 }
 
 // firstRunning returns the first of the names of the running functions, or "".

@@ -88,6 +88,7 @@ func (s *Services) Drain(ctx context.Context, site hold.CallSite) error {
 	running := s.firstRunning()
 	failed = errors.Join(failed, d.finish())
 	left := remainderOf(registries)
+	isIdle = isIdle && left.Permits == 0 // a permit is no request in flight
 	if hadEnded && left.Locks+left.Permits > 0 {
 		s.WarnAboutCode(site, "holdfast: Shutdown can't release the holds, because its context had already ended: "+
 			"pass a fresh one, such as context.Background(), when the work has finished", "locks", left.Locks, "permits", left.Permits, "asked", site)
@@ -100,7 +101,7 @@ func (s *Services) Drain(ctx context.Context, site hold.CallSite) error {
 	}
 	switch {
 	case running != "":
-		return errors.Join(failed, fmt.Errorf("%w: the leader or function that holds %s has not released it yet, so it is left to expire",
+		return errors.Join(failed, fmt.Errorf("%w: the function that holds %s has not released it yet, so it is left to expire",
 			errs.ErrUncertain, errs.Quote(running)))
 	case isIdle && s.hasUnstoredResult.Load():
 		return errors.Join(failed, fmt.Errorf("%w: the outcome of an idempotent call may not be stored; the log has its name", errs.ErrUncertain))
@@ -153,9 +154,10 @@ func (s *Services) requestsInFlight() int {
 }
 
 // waitIdleWhileMoving is WaitIdle with the command timeout, which restarts while Redis keeps replying to queued commands.
+// It doesn't restart for a function that still has its hold, because no reply will end that function.
 func (s *Services) waitIdleWhileMoving(ctx context.Context) bool {
 	for start := time.Now(); !s.WaitIdle(ctx, s.CommandTimeout); start = time.Now() {
-		if ctx.Err() != nil || !s.Runner.MovedAt("").After(start) {
+		if ctx.Err() != nil || !s.Runner.MovedAt("").After(start) || s.hasHoldingFunction() {
 			return false
 		}
 	}

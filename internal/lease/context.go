@@ -160,11 +160,12 @@ func (e expiry) min(other expiry) expiry {
 	return e
 }
 
-// EndedByHold reports whether ctx ended because a hold or permit from which it derives was released or lost.
+// EndedByHold reports whether ctx ended because a hold or permit from which it derives was released or lost, or its client
+// is closing.
 // The cause alone doesn't show that: an errgroup cancels its context with the error of a task that has lost another lock.
 func EndedByHold(ctx context.Context) bool {
 	cause := context.Cause(ctx)
-	if !errors.Is(cause, errs.ErrReleased) && !errors.Is(cause, errs.ErrLost) {
+	if !errors.Is(cause, errs.ErrReleased) && !errors.Is(cause, errs.ErrLost) && !errors.Is(cause, errs.ErrClosed) {
 		return false
 	}
 	enclosing, ok := ctx.Value(parentKey{}).(*Context)

@@ -76,6 +76,12 @@ func (f *Function) Cancel(cause error) {
 	}
 }
 
+// IsHolding reports whether the hold of f has yet to end.
+func (f *Function) IsHolding() bool {
+	c := f.ctx.Load()
+	return c != nil && !c.holder.ExpiresAt().IsZero()
+}
+
 // Grace returns a channel that is closed when the grace of f ends, or nil if f has no grace now. f may be nil.
 func (f *Function) Grace() <-chan struct{} {
 	if f == nil || task.IsClosed(f.grace) {

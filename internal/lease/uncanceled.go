@@ -2,8 +2,10 @@ package lease
 
 import (
 	"context"
+	"errors"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
@@ -60,8 +62,8 @@ func awaitEnd(ctx context.Context, holds []*Context, done <-chan struct{}) error
 
 // endOf returns why one of the holds around ctx has ended, or nil.
 func endOf(ctx context.Context, holds []*Context) error {
-	if EndedByHold(ctx) {
-		return context.Cause(ctx)
+	if cause := context.Cause(ctx); EndedByHold(ctx) && !errors.Is(cause, errs.ErrClosed) { // Shutdown cancels a hold that goes on
+		return cause
 	}
 	for _, c := range holds {
 		if cause := c.check(); cause != nil {

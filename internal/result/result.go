@@ -22,7 +22,7 @@ var (
 	loadScript   = lock.LoadForHolder(lua, "load.lua")
 	markScript   = lock.LoadForHolder(lua, "mark.lua")
 	peekScript   = script.Load(lua, "peek.lua")
-	storeScript  = lock.LoadForHolder(lua, "store.lua", lock.HolderIDScript)
+	storeScript  = script.Load(lua, "store.lua")
 	unmarkScript = script.Load(lua, "unmark.lua")
 )
 

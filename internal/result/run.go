@@ -103,7 +103,7 @@ func (c *call) storeOwn(ctx context.Context, value []byte) (Outcome, error) {
 	}
 	c.storeInBackground(ctx, own, err) // releasing now would let the next call run fn again
 	switch {
-	case c.marker == nil && (isRefusal(err) || errors.Is(err, errs.ErrNotHeld)):
+	case c.marker == nil && isRefusal(err):
 		return Outcome{Value: value}, err
 	case c.isRetrying && isRefusal(err): // the retries may take all of keep
 		c.marker.OnLeft(err)

@@ -19,11 +19,8 @@ const (
 	pendingOverhead = 16 << 10
 )
 
-// Replies of store.lua.
-const (
-	codeBusy   = 0
-	codeStored = 1
-)
+// codeStored is the reply of store.lua that has stored the value.
+const codeStored = 1
 
 var errTooManyPending = fmt.Errorf("the results that wait for Redis exceed %d MiB", maxPendingBytes>>20)
 
@@ -38,15 +35,14 @@ type pending struct {
 }
 
 // store stores the result, and retries for the command timeout. It passes what is then stored to the calls of this client that wait
-// for it. If that is a different result, store returns it. It returns ErrNotHeld while another holder has the lock.
+// for it. If that is a different result, store returns it.
 func (c *call) store(ctx context.Context, p *pending) (other *Outcome, err error) {
 	obj, value, marker := c.lock.Object(), p.value, ""
 	if c.marker != nil {
 		marker = c.marker.value
 	}
-	// A hold with an internal owner never passes its holder ID on, so the ID is this call's even after the hold has ended.
-	call := script.NewCall(storeScript, scriptKeys(obj), c.hold.Owner(), value, c.keep.Milliseconds(), marker)
-	reply := obj.Svc.Send(ctx, call.Replicated(func(val any) bool { return val != int64(0) }))
+	call := script.NewCall(storeScript, scriptKeys(obj), value, c.keep.Milliseconds(), marker)
+	reply := obj.Svc.Send(ctx, call.Replicated(func(any) bool { return true }))
 	if reply.MaybeRan || reply.PartiallyRan || reply.Resent || reply.Int() == codeStored {
 		p.maybeStored.Store(true)
 	}
@@ -56,8 +52,6 @@ func (c *call) store(ctx context.Context, p *pending) (other *Outcome, err error
 		return nil, errs.Failed("store the result of", obj.Name(), reply.Err, reply.MaybeRan)
 	case isOther:
 		other, value = &Outcome{Value: []byte(stored), Replayed: true}, stored
-	case reply.Int() == codeBusy:
-		return nil, &errs.NotHeldError{Name: obj.Name(), Reason: errs.Lost}
 	}
 	if !p.maybeStored.Load() || isOther {
 		obj.Svc.Log.ErrorContext(repeat.Admitted(), "holdfast: an idempotent call has run twice; the other run's result is kept", "name", obj.Name())
@@ -75,8 +69,11 @@ func (c *call) pendingResult() *pending {
 
 // replay stores a pending result, and returns it, or another call's. The caller has the lock.
 func (c *call) replay(ctx context.Context, p *pending) *Outcome {
-	p.maybeStored.Store(true)                      // its own retries may run beside this attempt
-	if other, _ := c.store(ctx, p); other != nil { // after an error, those retries go on
+	p.maybeStored.Store(true) // its own retries may run beside this attempt
+	other, err := c.store(ctx, p)
+	if err != nil { // those retries go on, and must not find this call's marker
+		c.removeMarker(ctx)
+	} else if other != nil {
 		return other
 	}
 	return &Outcome{Value: []byte(p.value), Replayed: true}
@@ -102,7 +99,7 @@ func (c *call) retryStore(ctx context.Context, p *pending, first error) (err err
 	releaseAt := time.Now().Add(max(svc.Lease, time.Until(c.hold.ExpiresAt())))
 	isReleased, fits := false, true
 	mayGoOn := func(err error) bool {
-		if c.marker == nil && !isReleased && (time.Now().After(releaseAt) || errors.Is(err, errs.ErrNotHeld)) {
+		if c.marker == nil && !isReleased && time.Now().After(releaseAt) {
 			isReleased, fits = true, c.pendingBytes.Add(size) <= maxPendingBytes
 			c.release(ctx)
 		}

@@ -55,3 +55,19 @@ func TestSuccessAfterCloseIsReturnedAndLogged(t *testing.T) {
 		require.Len(s, s.logged("may not be stored"), 1)
 	})
 }
+
+// The grant of the retry has the lock in Redis throughout its pause.
+func TestRetryThatWaitsForARestartGetsTheEarlierSuccess(t *testing.T) {
+	play(t, func(s scene) {
+		first, retrying := s.client("first"), s.client("retrying")
+		require.NoError(s, retrying.Lock("before").Do(s.Ctx, nothing))
+		must(first.Idempotent(s.Ctx, "payment", time.Hour, func(context.Context) ([]byte, error) {
+			s.disconnect(first)
+			return []byte("first"), nil
+		}))
+		s.restart(lease+time.Second, s.loseAll, retrying)
+		time.AfterFunc(settle, func() { s.Link(first).Refuse(false) })
+		result := must(retrying.Idempotent(s.Ctx, "payment", time.Hour, func(context.Context) ([]byte, error) { return []byte("second"), nil }))
+		require.Equal(s, holdfast.Result{Value: []byte("first"), Replayed: true}, result)
+	})
+}

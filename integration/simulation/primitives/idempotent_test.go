@@ -322,28 +322,14 @@ func TestResultIsReplayedIfItsWriteArrivesJustAfterTheNextRead(t *testing.T) {
 	})
 }
 
-func TestIdempotentFailsIfItsResultIsRefusedOrAnotherCallHasItsLock(t *testing.T) {
-	t.Parallel()
-	for _, want := range []error{holdfast.ErrDenied, holdfast.ErrLost} {
-		playAs(t, want.Error(), func(s scene) {
-			proxy, c := s.ConnectVia()
-			mishaps := map[error]func(){
-				holdfast.ErrDenied: func() {
-					proxy.Add(faultproxy.Rule{Match: s.sending("store.lua"), Do: faultproxy.Refusal("NOPERM no permissions")})
-				},
-				holdfast.ErrLost: func() {
-					s.Servers[0].DB().Del("payment")
-					must(s.Connect().Lock("payment").TryLock(s.Ctx, holdfast.Lease(lease)))
-				},
-			}
-			result, err := c.Idempotent(s.Ctx, "payment", time.Hour, func(context.Context) ([]byte, error) {
-				mishaps[want]()
-				return []byte("first"), nil
-			})
-			require.ErrorIs(s, err, want)
-			require.Equal(s, "first", string(result.Value))
-		})
-	}
+func TestIdempotentFailsIfItsResultIsRefused(t *testing.T) {
+	play(t, func(s scene) {
+		proxy, c := s.ConnectVia()
+		proxy.Add(faultproxy.Rule{Match: s.sending("store.lua"), Do: faultproxy.Refusal("NOPERM no permissions")})
+		result, err := c.Idempotent(s.Ctx, "payment", time.Hour, func(context.Context) ([]byte, error) { return []byte("first"), nil })
+		require.ErrorIs(s, err, holdfast.ErrDenied)
+		require.Equal(s, "first", string(result.Value))
+	})
 }
 
 func TestCallThatFindsAnotherResultReturnsIt(t *testing.T) {

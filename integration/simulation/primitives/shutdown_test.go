@@ -204,14 +204,56 @@ func TestQuorumRunsAFunctionWithoutItsClosedClient(t *testing.T) {
 	})
 }
 
+func TestShutdownOfAClientCancelsAQuorumOnlyIfItHasAMember(t *testing.T) {
+	playEach(t, 3, map[string]bool{"its member is late": true, "its member is busy": false}, func(s scene, hasMember bool) {
+		p := s.clients("app")
+		require.NoError(s, p[2].Lock("warm").Do(s.Ctx, nothing))
+		if hasMember {
+			s.Link(p[2]).SetRoundTrip(bubble.Moment)
+		} else {
+			s.must(s.clients("other")[2].Lock("n").Lock(s.Ctx))
+		}
+		result := asyncErr(func() error {
+			return runners["quorum"](s.Ctx, p, func(ctx context.Context) error {
+				task.Sleep(2*time.Second, ctx.Done())
+				return ctx.Err()
+			})
+		})
+		time.Sleep(time.Second)
+		require.NoError(s, p[2].Shutdown(s.Ctx))
+		require.Equal(s, hasMember, errors.Is((<-result).Err, holdfast.ErrClosed))
+	})
+}
+
+func TestShutdownDoesNotInterruptAReleaseInsideAFunction(t *testing.T) {
+	playEach(t, 1, map[string]func(context.Context, *holdfast.Client) func(context.Context) error{
+		"lock": func(ctx context.Context, c *holdfast.Client) func(context.Context) error {
+			return must(c.Lock("inner").Lock(ctx)).Unlock
+		},
+		"permit": func(ctx context.Context, c *holdfast.Client) func(context.Context) error {
+			return must(onePermit(c).Acquire(ctx)).Release
+		},
+	}, func(s scene, acquire func(context.Context, *holdfast.Client) func(context.Context) error) {
+		c, shutdown := s.client("app"), make(chan error, 1)
+		assert.NoError(s, c.Lock("n").Do(s.Ctx, func(ctx context.Context) error {
+			release := acquire(ctx, c)
+			s.Link(c).SetRoundTrip(bubble.Moment)
+			time.AfterFunc(bubble.RoundTrip, func() { shutdown <- c.Shutdown(s.Ctx) })
+			return release(ctx)
+		}))
+		require.NoError(s, <-shutdown)
+	})
+}
+
 // Shutdown may release a hold between its grant and the start of its function.
 func TestFunctionDoesNotStartAfterShutdownHasBegun(t *testing.T) {
-	playEach(t, 1, map[string]runner{"plain": runners["plain"], "permit": runners["permit"], "Ensure": graceful["Ensure"], "Idempotent": graceful["Idempotent"]},
+	multi := doOf(func(p process) rlock.Locker { return p[0].MultiLock(p[0].Lock("n"), p[0].Lock("n:2")) })
+	playEach(t, 1, map[string]runner{"plain": runners["plain"], "multi": multi, "permit": runners["permit"], "Ensure": graceful["Ensure"], "Idempotent": graceful["Idempotent"]},
 		func(s scene, run runner) {
 			var c *holdfast.Client
 			var shutdown <-chan bubble.Result
 			c = s.Connect(holdfast.WithObserver(func(e holdfast.Event) {
-				if _, ok := e.(holdfast.Acquired); ok {
+				if _, ok := e.(holdfast.Acquired); ok && shutdown == nil {
 					shutdown = asyncErr(func() error { return c.Shutdown(s.Ctx) })
 					time.Sleep(bubble.RoundTrip / 2)
 				}
@@ -220,7 +262,7 @@ func TestFunctionDoesNotStartAfterShutdownHasBegun(t *testing.T) {
 				assert.Fail(s, "the function runs without its hold")
 				return nil
 			})
-			require.ErrorIs(s, err, holdfast.ErrClosed)
+			assert.ErrorIs(s, err, holdfast.ErrClosed)
 			time.Sleep(bubble.Moment)
 			require.NoError(s, (<-shutdown).Err)
 		})
