@@ -30,6 +30,9 @@ const recentlyHeard = time.Minute
 
 // LiveReplicas returns that number from the replies to SENTINEL REPLICAS and SENTINEL SENTINELS. The flag "disconnected" says
 // nothing, because a sentinel reconnects to every server in a failover.
+//
+// A sentinel can know one replica under two addresses, such as a host name and an IP address, so each run ID counts once. A replica
+// whose run ID the sentinel hasn't learned yet always counts.
 func LiveReplicas(replicas, peers []map[string]string) (live int) {
 	isDown := func(fields map[string]string) bool {
 		return slices.Contains(strings.Split(fields["flags"], ","), "s_down")
@@ -37,9 +40,13 @@ func LiveReplicas(replicas, peers []map[string]string) (live int) {
 	others := ParseView(time.Time{}, nil, peers).Peers
 	reached := len(slices.DeleteFunc(slices.Clone(others), func(peer Instance) bool { return peer.IsDown }))
 	hasMajority := 2*(1+reached) > 1+len(others)
+	counted := make(map[string]bool)
 	for _, replica := range replicas {
 		ago, err := strconv.ParseInt(replica["last-ok-ping-reply"], 10, 64)
-		if !isDown(replica) || !hasMajority && err == nil && ago < recentlyHeard.Milliseconds() {
+		isVouchedFor := !hasMajority && err == nil && ago < recentlyHeard.Milliseconds()
+		isLive := !isDown(replica) || isVouchedFor
+		if runID := replica["runid"]; isLive && !counted[runID] {
+			counted[runID] = runID != ""
 			live++
 		}
 	}

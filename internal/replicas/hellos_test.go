@@ -152,3 +152,18 @@ func TestLiveReplicas(t *testing.T) {
 	require.Equal(t, 1, LiveReplicas(replicas, []map[string]string{up, down}))
 	require.Equal(t, 2, LiveReplicas(replicas, []map[string]string{down, down}))
 }
+
+func TestReplicaWithTwoAddressesIsLiveOnce(t *testing.T) {
+	up := func(runID string) map[string]string { return map[string]string{"flags": "slave", "runid": runID} }
+	down := map[string]string{"flags": "s_down,slave", "runid": "a"}
+	for name, test := range map[string]struct {
+		replicas []map[string]string
+		want     int
+	}{
+		"both addresses work":      {[]map[string]string{up("a"), up("b"), up("a")}, 2},
+		"only the second works":    {[]map[string]string{down, up("a")}, 1},
+		"the run IDs aren't known": {[]map[string]string{up(""), up(""), up("a")}, 3},
+	} {
+		require.Equal(t, test.want, LiveReplicas(test.replicas, nil), name)
+	}
+}
