@@ -127,6 +127,56 @@ func TestSentinelFailoverBehindAPlainAddress(t *testing.T) {
 	}
 }
 
+func TestFailoverThatIsUndone(t *testing.T) {
+	t.Parallel()
+	d := deploy(t, topology.Replicated, never)
+	url, move := d.behindService()
+	promoted := d.replicas[0]
+	moveAll := func(from, to *topology.Node) {
+		move(to)
+		d.must(from.Admin().ClientKillByFilter(d.ctx, "type", "normal").Err())
+	}
+	subject, control := d.underLoad(d.opens(url), 15*time.Second, func() {
+		d.must(promoted.Admin().Do(d.ctx, "replicaof", "no", "one").Err())
+		moveAll(d.primary, promoted)
+		pause(4 * time.Second)
+		d.must(promoted.Admin().Do(d.ctx, "replicaof", "127.0.0.1", d.Ports(d.primary)[0]).Err())
+		moveAll(promoted, d.primary)
+	})
+	require.LessOrEqual(t, subject.longest(), control.longest()+longestPause, "the client's log:\n%s", subject.log)
+}
+
+// The old primary is never demoted here, and keeps its other replica. One client has counted it before the failover, and the other
+// only afterwards. When both have used the successor, that stalls, so HAProxy offers only the old primary.
+func TestRetiredPrimaryWithOneOfTwoReplicasDoesNotReturn(t *testing.T) {
+	t.Parallel()
+	d := deploy(t, topology.Replicated, never)
+	promoted, connect := d.replicas[0], d.opens(d.behindHAProxy())
+	tr := d.begin(connect)
+	d.must(promoted.Admin().Do(d.ctx, "replicaof", "no", "one").Err())
+	tr.join(connect) // HAProxy offers the successor only after two checks
+	usesSuccessor := func(subject *collector) bool {
+		holds := subject.collected()
+		if len(holds) == 0 {
+			return false
+		}
+		name := holds[len(holds)-1].Name()
+		onOld, err := d.primary.Admin().Exists(d.ctx, name).Result()
+		return err == nil && onOld == 0
+	}
+	for !usesSuccessor(tr.subjects[0]) || !usesSuccessor(tr.subjects[1]) {
+		pause(time.Second)
+		d.must(d.primary.Admin().ClientKillByFilter(d.ctx, "type", "normal").Err())
+	}
+	for _, subject := range tr.subjects { // a client that has yet to meet the successor can't know of the failover
+		subject.mu.Lock()
+		subject.holds = nil
+		subject.mu.Unlock()
+	}
+	d.stall(promoted, 8*time.Second)
+	tr.judge(d.opens("redis://" + promoted.Addr())(holdfast.WithoutReplicas()))
+}
+
 func TestPartitionOfClientsThatCannotAsk(t *testing.T) {
 	t.Parallel()
 	for _, minority := range [][]string{{"server-1"}, {"server-1", "server-2", "sentinel-1"}} {

@@ -21,6 +21,8 @@ type Count struct {
 	History string
 	// FormerHistory is the replication ID that it continues, as a promoted replica does.
 	FormerHistory string
+	// Offset is how far the server has written. ForkOffset is the first offset that it doesn't share with FormerHistory.
+	Offset, ForkOffset int64
 	// Online is the replicas that have finished their first synchronization, in the order of their addresses.
 	Online []Replica
 	// Listed is how many replicas are connected, in any state.
@@ -60,6 +62,10 @@ func ParseCount(info string) (c Count, ok bool) {
 			c.History = value
 		case name == "master_replid2":
 			c.FormerHistory = value
+		case name == "master_repl_offset":
+			c.Offset, _ = strconv.ParseInt(value, 10, 64) // a server without offsets has no ForkOffset either
+		case name == "second_repl_offset":
+			c.ForkOffset, _ = strconv.ParseInt(value, 10, 64) // with 0, no retired primary returns early
 		case strings.HasPrefix(name, "slave") && strings.HasPrefix(value, "ip="):
 			c.addReplica(value)
 		}

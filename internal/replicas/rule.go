@@ -57,6 +57,7 @@ type Rule struct {
 	probes   probes
 	relapses relapses
 	surveys  surveys
+	tenure   tenure
 	retired  retirement
 	// awaitsCensus means that no grant counts before OnCensus.
 	awaitsCensus bool
@@ -145,8 +146,9 @@ func (r *Rule) onCountLocked(c Count) {
 	}
 	if c.History != previous.History {
 		r.surveys.onNewPrimary()
+		r.tenure = tenure{firstOffset: c.Offset}
 	}
-	r.surveys.noteReplicas(&c)
+	r.tenure.note(&c)
 	switch {
 	case r.state == Off:
 		r.countAt = c.AskedAt.Add(refusalInterval)
