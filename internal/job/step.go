@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/restarts"
 	"github.com/holdfast-go/holdfast/internal/task"
 )
 
@@ -18,6 +19,9 @@ const (
 	earlyShare = 100
 	// keptAfter is how long a record outlasts the second-next due time.
 	keptAfter = 7 * 24 * time.Hour
+	// longestBlindWait is how long a process may wait for the lock, and still assume that a missing record was missing all the
+	// time. Two pauses leave time for another process to run the job, and for a second restart to lose that success.
+	longestBlindWait = 2 * restarts.Pause
 )
 
 // state is a record, and the plan that follows from it.
@@ -50,15 +54,33 @@ func (p *process) step(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	backoff := s.record.backoff
+	before := s
 	if s, err = p.look(ctx, h.Owner()); err != nil {
 		return 0, err
 	}
 	// A run has failed during the wait. Its retry queues behind the other waiters, which may have a late success to record.
-	if r := s.record; s.plan.action == run && s.plan.at.Equal(r.earliest) && r.runner == "" && r.backoff > backoff {
+	if r := s.record; s.plan.action == run && s.plan.at.Equal(r.earliest) && r.runner == "" && r.backoff > before.record.backoff {
 		return 0, nil
 	}
+	if p.isStillOwed(before, s) {
+		s.plan.at = before.plan.at
+	}
 	return p.act(h, s)
+}
+
+// isStillOwed reports whether a due time has passed without a run while the process waited for the lock to register it. That
+// happens in the pause after a restart that has lost the record. before and after are the states around the wait.
+func (p *process) isStillOwed(before, after *state) bool {
+	if before.record.exists() || after.record.exists() || after.readAt.Sub(before.readAt) >= longestBlindWait {
+		return false
+	}
+	due := before.plan.at
+	limit := after.at.Add(p.svc.Lease) // as in look
+	succeeded := latestUntil(limit, p.success.take(), p.seenSuccess)
+	if polled := p.latest.Load(); polled != nil { // the monitor reads the record during the wait
+		succeeded = latestUntil(limit, succeeded, polled.record.succeeded)
+	}
+	return !due.After(after.at) && succeeded.Before(due)
 }
 
 // act carries out a plan under the lock, and returns the delay before the next step.
@@ -80,7 +102,8 @@ func (p *process) act(h hold.Impl, s *state) (delay time.Duration, _ error) {
 	case confirm:
 		r.succeed(s.plan.at, p.Next(s.plan.at))
 	case register:
-		if !r.exists() && p.awaited.After(p.success.take()) && !p.awaited.After(s.at) {
+		isDropped := !p.awaited.After(s.at) && p.awaited.Before(s.plan.at)
+		if !r.exists() && isDropped && p.awaited.After(p.success.take()) {
 			p.Logger.Error("holdfast: Redis has lost the record of a job, so its last due time may not have run", "due", p.awaited)
 		}
 		p.awaited = s.plan.at
