@@ -166,7 +166,9 @@ type Result struct {
 //   - [ErrDenied] if Redis refuses to store the result. Result.Value is still the value of fn.
 //   - [ErrNotReplicated] if the call finds a stored result, but too few replicas acknowledge that result. The call then
 //     returns this error instead of the result.
-//   - [ErrEvicts] if there is no result, and the server has evicted keys and may do so again. See [WithoutEvictionCheck].
+//   - [ErrEvicts] if there is no result, and the server has evicted keys and may do so again. If the server doesn't
+//     report its policy, that lasts from a rise of its count of evicted keys until ten minutes pass without a rise. See
+//     [WithoutEvictionCheck].
 //   - [ErrInvalid] if fn is nil, or keep is less than a millisecond or lacks its unit.
 //   - The other errors of TryLock.
 func (c *Client) Idempotent(ctx context.Context, name string, keep time.Duration,

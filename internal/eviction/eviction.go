@@ -13,9 +13,13 @@ type Status struct {
 	MayEvict bool
 	// Evicted is how many keys the server has evicted since it started, or since CONFIG RESETSTAT.
 	Evicted int64
+	// HasCount means that INFO has Evicted.
+	HasCount bool
+	// RunID is empty if the server has none, or if the reply lacks the section server.
+	RunID string
 }
 
-// Parse parses a reply to INFO that has the sections memory and stats.
+// Parse parses a reply to INFO that has the sections memory and stats, and optionally server.
 func Parse(info string) (s Status) {
 	hasLimit := true
 	for line := range strings.Lines(info) {
@@ -25,7 +29,13 @@ func Parse(info string) (s Status) {
 		case "maxmemory":
 			hasLimit = value != "0"
 		case "evicted_keys":
-			s.Evicted, _ = strconv.ParseInt(value, 10, 64) // a server that doesn't tell is trusted
+			if count, err := strconv.ParseInt(value, 10, 64); err == nil { // a server that doesn't tell is trusted
+				s.Evicted, s.HasCount = count, true
+			}
+		case "run_id":
+			if value != "0" { // the placeholder of ElastiCache Serverless
+				s.RunID = value
+			}
 		}
 	}
 	s.MayEvict = hasLimit && s.Policy != "" && s.Policy != "noeviction"
@@ -34,3 +44,9 @@ func Parse(info string) (s Status) {
 
 // Evicts reports whether the server has evicted keys, and may do so again.
 func (s Status) Evicts() bool { return s.MayEvict && s.Evicted > 0 }
+
+// HidesPolicy reports whether the server counts its evictions, but doesn't tell its policy.
+func (s Status) HidesPolicy() bool { return s.HasCount && s.Policy == "" }
+
+// HasTrend reports whether a Trend can judge the server. Without a run ID, a higher count may be that of another node.
+func (s Status) HasTrend() bool { return s.HidesPolicy() && s.RunID != "" }

@@ -16,6 +16,7 @@ import (
 
 // A server that evicts drops old results first, and their work would run again. A policy alone is no reason to refuse work, because
 // many services have such a policy and plenty of room. So new work is refused once the server has evicted something.
+// If the server hides its policy, new work is refused while its count of evictions rises; see eviction.Trend.
 
 const (
 	// evictingInterval is the least time between two readings of a server that may evict.
@@ -36,6 +37,7 @@ type evictions struct {
 // reading is the latest of one server. evictions.mu guards it.
 type reading struct {
 	status  eviction.Status
+	trend   eviction.Trend
 	dueAt   time.Time // of the next
 	backoff time.Duration
 	done    chan struct{} // closed when the latest has ended; nil before the first
@@ -60,9 +62,10 @@ func (e *evictions) read(lock *object.Object) *reading {
 	}
 	done := make(chan struct{})
 	r.done = done
+	needsRunID := r.status.HidesPolicy()
 	isStarted := svc.Tasks.Go(func() {
 		defer close(done)
-		info, err := svc.Runner.Info(svc.Tasks.Context(), lock.RedisKey(), "memory", "stats")
+		info, err := readInfo(lock, needsRunID)
 		if status := e.record(r, now, info, err); status.MayEvict {
 			svc.Log.WarnContext(repeat.Once(""), "holdfast: Redis may evict idempotent results; once it has evicted any key, new work is refused",
 				"policy", status.Policy, "advice", "set maxmemory-policy to noeviction, or use a dedicated Redis")
@@ -74,6 +77,19 @@ func (e *evictions) read(lock *object.Object) *reading {
 	return r
 }
 
+// readInfo returns the sections of INFO that eviction.Parse needs. Only a server that hides its policy is asked for its run ID.
+func readInfo(lock *object.Object, needsRunID bool) (string, error) {
+	svc := lock.Svc
+	if !needsRunID {
+		info, err := svc.Runner.Info(svc.Tasks.Context(), lock.RedisKey(), "memory", "stats")
+		if err != nil || !eviction.Parse(info).HidesPolicy() {
+			return info, err
+		}
+	}
+	// The count is read with the run ID, because another connection may reach another node.
+	return svc.Runner.Info(svc.Tasks.Context(), lock.RedisKey(), "server", "memory", "stats")
+}
+
 // record keeps the outcome of a reading, and returns the status if the server wasn't known to be able to evict. After an error the
 // earlier status applies.
 func (e *evictions) record(r *reading, sentAt time.Time, info string, err error) (news eviction.Status) {
@@ -81,7 +97,7 @@ func (e *evictions) record(r *reading, sentAt time.Time, info string, err error)
 	defer e.mu.Unlock()
 	if err != nil {
 		r.backoff = readingBackoff.After(r.backoff)
-		if r.status.Policy != "" { // it has answered before, so this is an outage
+		if r.status.Policy != "" || r.status.HasCount { // it has answered before, so this is an outage
 			r.backoff = evictingInterval
 		}
 		r.dueAt = sentAt.Add(r.backoff)
@@ -89,7 +105,8 @@ func (e *evictions) record(r *reading, sentAt time.Time, info string, err error)
 	}
 	before := r.status
 	r.status, r.backoff, r.dueAt = eviction.Parse(info), 0, sentAt.Add(safeInterval)
-	if r.status.MayEvict {
+	r.trend.Observe(r.status, sentAt)
+	if r.status.MayEvict || r.status.HasTrend() {
 		r.dueAt = sentAt.Add(evictingInterval)
 	}
 	if before.MayEvict {
@@ -110,10 +127,16 @@ func (e *evictions) check(ctx context.Context, lock *object.Object, r *reading) 
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if !r.status.Evicts() {
+	var evidence string
+	switch {
+	case r.status.Evicts():
+		evidence = fmt.Sprintf("Redis has evicted %d keys under the policy %s", r.status.Evicted, r.status.Policy)
+	case r.status.Policy == "" && r.trend.IsRising(time.Now()):
+		evidence = "Redis doesn't report its policy, and its count of evicted keys has risen in the last ten minutes"
+	default:
 		return nil
 	}
-	return fmt.Errorf("%w: %s was not run, because its earlier result may have been evicted: Redis has evicted %d keys under the policy %s; "+
+	return fmt.Errorf("%w: %s was not run, because its earlier result may have been evicted: %s; "+
 		"set maxmemory-policy to noeviction, use a dedicated Redis, or accept duplicates with WithoutEvictionCheck",
-		errs.ErrEvicts, errs.Quote(lock.Name()), r.status.Evicted, r.status.Policy)
+		errs.ErrEvicts, errs.Quote(lock.Name()), evidence)
 }
