@@ -71,7 +71,11 @@ func TestACLDefaultForReplicas(t *testing.T) {
 				checks, err := client.Diagnose(bounded(t))
 				require.NoError(t, err)
 				check := checks[slices.IndexFunc(checks, func(c holdfast.Check) bool { return c.Name == "replicas" })]
-				require.Equal(t, holdfast.CheckWarning, check.Status)
+				want := holdfast.CheckWarning
+				if !isLacking("wait") && isLacking("info") { // the check of persistence has the warning
+					want = holdfast.CheckSkipped
+				}
+				require.Equal(t, want, check.Status)
 				require.Equal(t, c.advice, check.Advice)
 			}
 			require.NoError(t, client.Close())

@@ -15,7 +15,8 @@ const (
 // checkPersistence reports what a server loses when it restarts or its machine crashes.
 func (c checkup) checkPersistence(ctx context.Context, node redis.UniversalClient, srv server) Check {
 	if transport.LacksPermission(srv.infoErr, "info") {
-		return advised(Persistence, "INFO is denied, so the client can't notice a restart, which can give a lock two holders", "grant +info")
+		return advised(Persistence, "INFO is denied, so the client notices neither a restart, which can give a lock two holders, "+
+			"nor evictions, which can make idempotent work run twice", "grant +info")
 	}
 	check := c.checkAppendOnlyFile(ctx, node, srv)
 	if srv.infoErr == nil && srv.info["run_id"] == "" {

@@ -90,8 +90,9 @@ func (c checkup) checkReplicaRule(ctx context.Context, node redis.UniversalClien
 			r.Stateless, failoverRisk), useTokens)
 	case status.State == replicas.Off:
 		return advised(Replicas, "the server or proxy refuses WAIT, so locks wait for no replica, and "+failoverRisk, useTokens)
-	case transport.LacksPermission(r.err, "info"):
-		return advised(Replicas, fmt.Sprintf("locks wait for %d, but INFO is denied, so counting them delays a client's first call", online), "grant +info")
+	case transport.LacksPermission(r.err, "info"): // checkPersistence has the one warning about that
+		detail := fmt.Sprintf("locks wait for %d, but INFO is denied, so counting them delays a client's first call", online)
+		return Check{Name: Replicas, Status: Skipped, Detail: detail, Advice: "grant +info"}
 	case online == 0 && !r.isShown:
 		return advised(Replicas, "INFO doesn't report replicas, and none has acknowledged a write; if there are any, "+failoverRisk, useTokens)
 	case online == 0:
