@@ -62,11 +62,14 @@ func (c *Client) Ping(ctx context.Context) error {
 //     that doesn't report them, the result says so, but that alone is not a warning.
 //   - version: Redis 6.2 or later.
 //   - topology: whether the kind of go-redis client suits the server, whether every slot has a primary, and whether the
-//     sentinels in the URL of [Open] agree on the primary.
+//     sentinels in the URL of [Open] agree on the primary. Without a cluster or sentinels, it also opens eight connections
+//     for a moment, and fails if a key that is written on one is missing on another. The address then leads to more
+//     than one primary. Ping doesn't check that.
 //   - rights: whether the ACL user may use the commands and keys of a lock, and whether those sentinels allow the
 //     subscription that announces failovers.
-//   - eviction: full memory, and whether locks can be evicted.
-//   - persistence: whether the append-only file is on, and synced to disk.
+//   - eviction: full memory, and whether locks can be evicted. If the server hides its policy, whether it has evicted keys.
+//   - persistence: whether the append-only file is on, and synced to disk. The check also warns if INFO is denied, which
+//     hides restarts and evictions from the client.
 //   - replicas: whether locks wait for the replicas, whether one is silent or far away, and whether the user has the
 //     permissions for that.
 //   - pubsub: whether a test message arrives.
@@ -98,7 +101,7 @@ func (c *Client) Diagnose(ctx context.Context) ([]Check, error) {
 //	Status CheckStatus  its outcome
 //	Detail string       what was found
 //	Advice string       what to do about it; empty if there is nothing to do
-//	Err    error        what Ping reports for it; nil if it passed or is advisory
+//	Err    error        the error, as Ping reports it; nil if it passed or is advisory
 type Check = checkup.Check
 
 // CheckName is the name of a [Check], such as "eviction". It is a string type. [Client.Diagnose] lists its values.

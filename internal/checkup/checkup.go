@@ -3,7 +3,7 @@
 //
 // The checks don't predict what a server allows. They send what a lock sends, through the client's own runner, on
 // one probe key per primary. HELLO, INFO and CLUSTER SLOTS add what a probe can't show. They are optional, because
-// ACLs, proxies and managed services often refuse them.
+// ACLs, proxies and managed services often refuse them. Only checkSplit sends commands on connections of its own.
 package checkup
 
 import (
@@ -12,6 +12,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/core"
 	"github.com/holdfast-go/holdfast/internal/errs"
@@ -149,7 +151,7 @@ func (c checkup) checkPrimary(ctx context.Context, key string) (found []Check) {
 	found = append(found, srv.checkVersion(), c.checkTopology(ctx, srv), srv.checkEviction())
 	// A replica that doesn't acknowledge is the only failure that comes after every command was accepted.
 	if lockErr == nil || errors.Is(lockErr, errs.ErrNotReplicated) {
-		found = append(found, c.checkPubSub(ctx, key))
+		found = append(found, c.checkAcrossConnections(ctx, key, options))
 		if c.thorough {
 			found = append(found, c.checkQueue(ctx, key), c.checkRoundTrip(ctx, key))
 		}
@@ -161,4 +163,15 @@ func (c checkup) checkPrimary(ctx context.Context, key string) (found []Check) {
 		}
 	}
 	return found
+}
+
+// checkAcrossConnections checks pub/sub, unless the connections reach different primaries. A message would then be lost through
+// no fault of pub/sub. Ping doesn't look for that, because it would open several connections at each probe.
+func (c checkup) checkAcrossConnections(ctx context.Context, key string, options *redis.Options) Check {
+	if c.thorough {
+		if failure, isSplit := c.checkSplit(ctx, key, options); isSplit {
+			return failure
+		}
+	}
+	return c.checkPubSub(ctx, key)
 }

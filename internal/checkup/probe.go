@@ -24,6 +24,7 @@ var (
 	commandsScript = script.Load(files, "commands.lua")
 	writeScript    = script.Load(files, "write.lua")
 	evalScript     = script.Load(files, "eval.lua")
+	fieldsScript   = script.Load(files, "fields.lua")
 	queueScript    = script.Load(files, "queue.lua")
 	publishScript  = script.Load(files, "publish.lua")
 )

@@ -92,6 +92,8 @@ func (s server) checkVersion() Check {
 
 func (s server) checkEviction() Check {
 	switch e := s.eviction; {
+	case e.HidesPolicy():
+		return checkHiddenPolicy(e)
 	case e.Policy == "":
 		return s.unknown(Eviction, "CONFIG GET maxmemory-policy")
 	case e.Policy == "noeviction":
@@ -105,6 +107,21 @@ func (s server) checkEviction() Check {
 	}
 	err := fmt.Errorf("%w: maxmemory-policy is %s; %s", errs.ErrEvicts, s.eviction.Policy, consequence)
 	return problem(Eviction, Warning, err, "set noeviction, or use a dedicated Redis for locks")
+}
+
+// checkHiddenPolicy judges a server by its count of evictions alone. Ping doesn't report the result, because the evictions may be old.
+func checkHiddenPolicy(e eviction.Status) Check {
+	const advice = "check in the service's settings that the policy is noeviction"
+	consequence := "INFO has no run_id either, so Idempotent and Idempotency don't notice evictions"
+	if e.HasTrend() {
+		consequence = "once that count rises, Idempotent and Idempotency refuse new work until ten minutes pass without a rise, " +
+			"unless the client has WithoutEvictionCheck"
+	}
+	detail := fmt.Sprintf("INFO doesn't report the policy, and %d keys have been evicted; %s", e.Evicted, consequence)
+	if e.Evicted == 0 {
+		return Check{Name: Eviction, Status: Skipped, Detail: detail, Advice: advice}
+	}
+	return advised(Eviction, detail, advice)
 }
 
 // checkTLS reports how a connection that works is secured.
