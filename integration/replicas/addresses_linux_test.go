@@ -127,6 +127,40 @@ func TestSentinelFailoverBehindAPlainAddress(t *testing.T) {
 	}
 }
 
+// The client is rarely used. It has no WAIT in flight when it gives up on the replica, and sends none between the old primary's
+// return as a replica and the failback.
+func TestFailbackBehindAService(t *testing.T) {
+	t.Parallel()
+	d := deployUnhurried(t, topology.Sentinel, downAfter)
+	d.replicas[1].Kill()
+	pause(downAfter + time.Second)
+	url, move := d.behindService()
+	connect := d.opens(url)
+	c := connect()
+	for range 2 { // the second grant starts a survey
+		d.must(c.Lock("n").Do(d.ctx, nothing))
+	}
+	pause(surveyTime)
+	promoted, err := d.Failover(d.ctx, d.primary)
+	d.must(err)
+	move(promoted)
+	for c.logged(countsAgain) == 0 {
+		d.must(d.ctx.Err())
+		ctx, cancel := context.WithTimeout(d.ctx, deadline)
+		_ = c.Lock("n").Do(ctx, nothing) // it fails until the replica is given up
+		cancel()
+		pause(time.Second)
+	}
+	_, err = d.Failover(d.ctx, promoted)
+	d.must(err)
+	tr := &trial{deployment: d, control: d.collect(connect(holdfast.WithoutReplicas()), "control")}
+	tr.join(func(...holdfast.Option) client { return c })
+	pause(5 * time.Second) // the Service moves late
+	move(d.primary)
+	redistest.Eventually(t, func() bool { return len(tr.subjects[0].collected()) > 10 }, "the client is served again")
+	tr.judge(d.opens(d.url())(holdfast.WithoutReplicas()))
+}
+
 func TestFailoverThatIsUndone(t *testing.T) {
 	t.Parallel()
 	d := deploy(t, topology.Replicated, never)

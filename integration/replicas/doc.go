@@ -2,7 +2,8 @@
 //
 //   - failovers_linux_test.go: no failover or partition gives a lock two holders, or a token that doesn't grow. A control with
 //     WithoutReplicas runs beside each case, and must show two holders.
-//   - addresses_linux_test.go: the same for clients that can't ask the sentinels, and for new clients.
+//   - addresses_linux_test.go: the same for clients that can't ask the sentinels, for new clients, and for failovers that
+//     are undone.
 //   - restarts_linux_test.go: the same for restarts. The control gets no run ID.
 //   - pauses_linux_test.go: a replica that fails loses no hold, and pauses grants for at most 3 s longer than it pauses the
 //     same control.

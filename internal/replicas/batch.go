@@ -51,7 +51,8 @@ func (r *Rule) Observe(b Batch) Next {
 		r.onAcknowledgedLocked(b.Acks, b.SentAt)
 	}
 	next := Next{Probe: r.startProbeLocked(b.RepliedAt), Inquiry: r.startInquiryLocked(b.RepliedAt)}
-	if b.Need > 0 { // beside a client's first WAIT, the survey would open a connection
+	hasGivenUp := r.probes.formerNeed > 0
+	if b.Need > 0 || hasGivenUp { // beside a client's first WAIT, the survey would open a connection
 		next.Survey = r.startSurveyLocked(b.RepliedAt)
 	}
 	return next

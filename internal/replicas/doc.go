@@ -45,6 +45,7 @@
 //     together with that replica.
 //   - Not waiting for renewals. A primary that is cut off would keep its holder alive.
 //   - Starting again from the count of a new primary. Some connections may still lead to the old primary.
+//   - Surveying only while the need is above 0. A failback would find the client without witnesses.
 //   - Letting a retired primary return when it has as many replicas as the need, or as the client has seen it have. The need may
 //     have been lowered for its successor, and the client may have started after the promoted replica had left.
 //   - Letting it return as soon as it lists the promoted replica. In a partition it does so for a minute.

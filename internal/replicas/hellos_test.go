@@ -95,6 +95,21 @@ func TestNewPrimaryMayHaveNoSentinels(t *testing.T) {
 	require.Nil(t, b.hears())
 }
 
+func TestSentinelsAreKnownAgainBeforeAFailback(t *testing.T) {
+	b := newBench(t, 0)
+	b.surveyed(threeSentinels, 0)
+	b.history = "second"
+	b.counts()
+	b.givesUp()
+	b.grants(0, b.now)
+	require.NotNil(t, b.survey, "no survey is due while the new primary has no replica")
+	b.surveyed(threeSentinels)
+
+	b.recovers()
+	b.timesOut(0) // the first WAIT for that replica
+	require.Equal(t, Replaced, b.hears(hello("a", "replica0", 2))(time.Time{}))
+}
+
 func TestClientWithoutAGrantSurveysToo(t *testing.T) {
 	b := newBench(t, 0)
 	require.Nil(t, b.survey, "not beside the first WAIT")

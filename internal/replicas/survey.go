@@ -8,6 +8,9 @@ import (
 
 // A survey learns who the sentinels are while all is well. In a partition it would be too late. It is repeated when the need rises,
 // since a replica that has restarted often comes with a new sentinel.
+//
+// A failover makes the client forget the sentinels, and often leaves it with a need of 0. The survey must not wait for the old primary
+// to return as a replica, because a failback may follow at once. Time alone would then give up on the promoted replica.
 
 // surveyInterval is the time between the surveys of a client in use.
 const surveyInterval = 5 * time.Minute
