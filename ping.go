@@ -143,8 +143,8 @@ func (s *settings) warn(longDelays []dial.Delay) (checks []checkup.Check) {
 	return checks
 }
 
-// deniedInfoWarning returns the warning for a user who may not run INFO. It returns false if the options accept both risks.
-func (s *settings) deniedInfoWarning() (_ core.Warning, applies bool) {
+// infoRisks says what can happen if the user may not run INFO. It omits the risks that the options accept.
+func (s *settings) infoRisks() string {
 	var risks []string
 	if s.restarts == restarts.Pauses {
 		risks = append(risks, "a restart of Redis can give a lock two holders")
@@ -152,17 +152,13 @@ func (s *settings) deniedInfoWarning() (_ core.Warning, applies bool) {
 	if !s.ignoresEviction {
 		risks = append(risks, "idempotent work can run twice after an eviction")
 	}
-	return core.Warning{
-		Level:   slog.LevelWarn,
-		Message: "this user may not run INFO",
-		Detail:  "without INFO, " + strings.Join(risks, ", and "),
-		Advice:  "add +info to this user's ACL, after any -@dangerous",
-	}, len(risks) > 0
+	return strings.Join(risks, ", and ")
 }
 
 func (s *settings) warnOfDeniedInfo() {
-	if w, applies := s.deniedInfoWarning(); applies {
-		s.svc.Setup.Warn(w.Message, w)
+	const message = "this user may not run INFO"
+	if risks := s.infoRisks(); risks != "" {
+		s.svc.Setup.Warn(message, core.Warning{Level: slog.LevelWarn, Message: message, Detail: risks, Advice: "grant +info, after any -@dangerous"})
 	}
 }
 

@@ -30,11 +30,13 @@ type Checker struct {
 	transport *transport.Transport
 	sentinels *transport.Sentinels
 	warnings  []Check
+	infoRisks string
 }
 
 // New returns the checker of a client. Diagnose adds the warnings, which are about the client's settings, to its results.
-func New(s *core.Services, t *transport.Transport, sentinels *transport.Sentinels, warnings []Check) *Checker {
-	return &Checker{svc: s, transport: t, sentinels: sentinels, warnings: warnings}
+// infoRisks says what can happen if the user may not run INFO. It is empty if the client's options accept that.
+func New(s *core.Services, t *transport.Transport, sentinels *transport.Sentinels, warnings []Check, infoRisks string) *Checker {
+	return &Checker{svc: s, transport: t, sentinels: sentinels, warnings: warnings, infoRisks: infoRisks}
 }
 
 // checkup is one run of the checks.

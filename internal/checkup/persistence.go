@@ -14,12 +14,11 @@ const (
 
 // checkPersistence reports what a server loses when it restarts or its machine crashes.
 func (c checkup) checkPersistence(ctx context.Context, node redis.UniversalClient, srv server) Check {
-	if transport.LacksPermission(srv.infoErr, "info") {
-		return advised(Persistence, "INFO is denied, so the client notices neither a restart, which can give a lock two holders, "+
-			"nor evictions, which can make idempotent work run twice", "grant +info")
+	if c.infoRisks != "" && transport.LacksPermission(srv.infoErr, "info") {
+		return advised(Persistence, "INFO is denied, so "+c.infoRisks, "grant +info")
 	}
 	check := c.checkAppendOnlyFile(ctx, node, srv)
-	if srv.infoErr == nil && srv.info["run_id"] == "" {
+	if srv.infoErr == nil && (srv.info["run_id"] == "" || srv.info["run_id"] == "0") {
 		check.addNote("INFO has no run_id, so the client can't notice a restart", "keep a server that has lost data offline for one lease")
 	}
 	return check

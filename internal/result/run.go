@@ -6,7 +6,6 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
 )
 

@@ -9,7 +9,8 @@ import (
 )
 
 // With I/O threads, Redis 8.6 and 8.8 can leave a WAIT asleep until their next event. With little traffic that is their next
-// tick, up to 100 ms later. A command on any other connection is such an event, so a late WAIT gets a PING.
+// tick, up to 100 ms later. A command on any other connection is such an event, so a late WAIT gets a PING. That needs a
+// second connection, which a client may lack in its first 1.5 s.
 
 // wakeupMargin is how much longer than a plain command a WAIT may take before it is late.
 const wakeupMargin = time.Millisecond
