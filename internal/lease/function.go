@@ -44,6 +44,9 @@ func (o Origin) Functions() iter.Seq[*Function] {
 	}
 }
 
+// IsInFunction reports whether the call was made in a function.
+func (o Origin) IsInFunction() bool { return o.function != nil }
+
 // OwnerID returns the ID of the call's explicit owner, or "".
 func (o Origin) OwnerID() string {
 	if o.owner == nil {

@@ -28,8 +28,9 @@ func TestIdempotentTakesAStringLockForBusy(t *testing.T) {
 	}
 
 	res, err := with.Idempotent(ctx, "n", time.Hour, takeOver)
-	require.ErrorIs(t, err, holdfast.ErrLost)
+	require.NoError(t, err)
 	require.Equal(t, "v", string(res.Value))
+	require.EqualValues(t, 1, rdb.Del(ctx, result.Key(core.ServicesOf(with), "n")).Val(), "the success is stored")
 
 	_, err = with.Idempotent(ctx, "n", time.Hour, takeOver)
 	require.ErrorIs(t, err, holdfast.ErrNotAcquired)

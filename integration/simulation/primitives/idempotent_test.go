@@ -222,15 +222,13 @@ func TestResultOfWorkIsReturnedIfRedisDoesNotReplyToItsStoring(t *testing.T) {
 		s.Ctx = s.Context()
 		require.True(s, duplicate(s).Replayed)
 	})
-	playWithDefaultLog(t, "Shutdown gives up while another holder has the lock", 1, func(s scene) {
+	playWithDefaultLog(t, "Shutdown stores it while another holder has the lock", 1, func(s scene) {
 		c := charge(s)
 		must(s.Connect().Lock("payment").Lock(s.Ctx))
 		s.Link(c).Refuse(false)
-		time.Sleep(lease)
-		began := time.Now()
-		require.ErrorIs(s, c.Shutdown(s.Context()), holdfast.ErrUncertain)
-		require.Less(s, time.Since(began), commandTimeout)
-		require.Len(s, s.logged(notStored), 1)
+		require.NoError(s, c.Shutdown(s.Context()))
+		require.True(s, duplicate(s).Replayed)
+		require.Empty(s, s.logged(notStored))
 	})
 	playWithDefaultLog(t, "a duplicate has run meanwhile", 1, func(s scene) {
 		c := charge(s)
@@ -248,8 +246,8 @@ func TestResultOfWorkIsReturnedIfRedisDoesNotReplyToItsStoring(t *testing.T) {
 			return []byte("second"), nil
 		}, holdfast.Wait(time.Minute)))
 		time.Sleep(lease)
-		require.Equal(s, holdfast.Result{Value: []byte("second")}, result)
-		require.Equal(s, "second", string(duplicate(s).Value), "a caller and its retry get the same result")
+		require.Equal(s, holdfast.Result{Value: []byte("first"), Replayed: true}, result)
+		require.Equal(s, "first", string(duplicate(s).Value), "a caller and its retry get the same result")
 		require.Len(s, s.logged("has run twice"), 1)
 	})
 	playWithDefaultLog(t, "too many results are waiting", 1, func(s scene) {
