@@ -37,6 +37,8 @@ func scriptKeys(lock *object.Object) []string {
 
 // Load returns the stored result, and reports whether there is one. holder is the caller's holder ID, or empty.
 // Errors are those of Object.ReadScript, and ErrLost if there is no result and the holder doesn't hold the lock.
+//
+// If a cluster node without replicas redirects the read, the read doesn't wait for the replicas of its target.
 func Load(ctx context.Context, lock *object.Object, holder string) (value []byte, found bool, err error) {
 	waits := lock.Svc.Runner.Server(lock.RedisKey()).MayWait()
 	call := script.NewCall(loadScript, scriptKeys(lock), holder, waits)
