@@ -12,7 +12,9 @@ import (
 // A reading is one meaning of a filter.
 type reading struct {
 	parts []string // a name consists of these, with anything between them
-	hash  string   // the end of its abbreviation, or ""
+	hash  string   // the end of its hash, or ""
+	// hasGap means that an ellipsis in the filter stands for a part of the name.
+	hasGap bool
 }
 
 // gap matches what stands for the middle or the end of a long name on the page. Its groups are the two forms of the hash.
@@ -34,7 +36,11 @@ func readingsOf(filter string) []reading {
 			joined.parts, unescaped.parts = append(joined.parts, piece), append(unescaped.parts, unescape(piece))
 		}
 	}
-	unescaped.hash = joined.hash
+	if joined.hash == "" && strings.Join(joined.parts, "") == "" { // as gaps, these ellipses would match every name
+		return []reading{typed}
+	}
+	joined.hasGap = len(joined.parts) > len(typed.parts)
+	unescaped.hash, unescaped.hasGap = joined.hash, joined.hasGap
 	return slices.CompactFunc([]reading{typed, joined, unescaped}, func(a, b reading) bool { return slices.Equal(a.parts, b.parts) })
 }
 
@@ -56,7 +62,7 @@ func unescape(s string) string {
 	return string(b)
 }
 
-// pattern returns the glob pattern for Redis, which can't check the hash.
+// pattern returns the glob pattern for Redis, which can't check the gap.
 func (r reading) pattern() string {
 	var pieces []string
 	for i, part := range r.parts {
@@ -67,8 +73,15 @@ func (r reading) pattern() string {
 	return strings.Join(pieces, "*")
 }
 
-func (r reading) hasHashOf(name string) bool {
-	return r.hash == "" || strings.HasSuffix(abbreviate(name), r.hash)
+// allowsGap reports whether the page may show name with the gap of r, if r has a gap.
+func (r reading) allowsGap(name string) bool {
+	switch {
+	case r.hash != "":
+		return strings.HasSuffix(hashOf(name), r.hash)
+	case r.hasGap:
+		return !fitsCaption(name) || strings.Contains(name, "…")
+	}
+	return true
 }
 
 func (r reading) matches(name string) bool {
@@ -77,7 +90,7 @@ func (r reading) matches(name string) bool {
 	for i := 1; ok && i < last; i++ {
 		_, rest, ok = strings.Cut(rest, r.parts[i])
 	}
-	return ok && strings.HasSuffix(rest, r.parts[last]) && r.hasHashOf(name)
+	return ok && strings.HasSuffix(rest, r.parts[last]) && r.allowsGap(name)
 }
 
 // literal returns a pattern that matches only its argument.

@@ -6,16 +6,43 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 	"unicode/utf8"
 )
 
-// text escapes what isn't printable, such as characters that reverse the direction of text, and the spaces that a browser
-// would hide. Only then does it escape backslashes too, so that a filter can reverse it. Templates escape HTML.
-func text(s string) string {
+// text escapes what isn't visible, such as characters that reverse the direction of text, and the spaces that a browser
+// would hide. It escapes backslashes too, so that different strings look different. Templates escape HTML.
+func text(s string) string { return escapeUnprintable(strings.ReplaceAll(s, `\`, `\\`)) }
+
+// verbatim is like text, but leaves a string alone that needs no other escape. It is for what the reader types, and for errors,
+// which have quoted their names already.
+func verbatim(s string) string {
 	if escapeUnprintable(s) == s {
 		return s
 	}
-	return escapeUnprintable(strings.ReplaceAll(s, `\`, `\\`))
+	return text(s)
+}
+
+// isHidden reports whether a reader may fail to see r, although Go prints it.
+func isHidden(r rune) bool {
+	const blankBraille, objectReplacement, nullNotehead = 0x2800, 0xfffc, 0x1d159
+	isBlank := r == blankBraille || r == objectReplacement || r == nullNotehead
+	// With its letter, a combining accent or a kana voicing mark looks like the precomposed character.
+	isAccent := (r >= 0x300 && r <= 0x36f) || r == 0x3099 || r == 0x309a
+	return isBlank || isAccent || unicode.In(r, unicode.Variation_Selector, unicode.Other_Default_Ignorable_Code_Point)
+}
+
+// escapeHidden completes the escapes of a string that Go has quoted.
+func escapeHidden(s string) string {
+	var b []byte
+	for _, r := range s {
+		if isHidden(r) {
+			b = append(b, strings.Trim(strconv.QuoteRuneToASCII(r), "'")...)
+		} else {
+			b = utf8.AppendRune(b, r)
+		}
+	}
+	return string(b)
 }
 
 func escapeUnprintable(s string) string {
@@ -32,7 +59,7 @@ func escapeUnprintable(s string) string {
 			b = append(b, strings.Trim(strconv.QuoteRune(r), "'")...)
 		}
 	}
-	return string(b)
+	return escapeHidden(string(b))
 }
 
 // age formats an age or a remaining lease.

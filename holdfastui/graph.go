@@ -157,10 +157,4 @@ func (f figure) ViewBox() string {
 func (node) Size() [2]int { return [2]int{nodeWidth, nodeHeight} }
 
 // Caption returns as much of the title as fits into the node.
-func (n node) Caption() string {
-	runes := []rune(text(n.Title))
-	if len(runes) > maxCaption {
-		return string(runes[:maxCaption/2]) + "…" + string(runes[len(runes)-maxCaption/2+1:])
-	}
-	return string(runes)
-}
+func (n node) Caption() string { return caption(n.Title) }

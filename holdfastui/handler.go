@@ -23,7 +23,7 @@ import (
 var files embed.FS
 
 var pages = template.Must(template.New("").Funcs(template.FuncMap{
-	"text": text, "age": age, "number": number, "count": count, "shortName": shortName, "linkName": linkName, "deadlockLines": deadlockLines,
+	"text": text, "verbatim": verbatim, "age": age, "number": number, "count": count, "shortName": shortName, "linkName": linkName, "deadlockLines": deadlockLines,
 	"rowKey": rowKey, "cycleKey": cycleKey, "splitAges": splitAges, "due": due, "kindOf": kindOf, "stalledAfter": func() time.Duration { return inspect.StalledAfter },
 }).ParseFS(files, "page.html"))
 
@@ -39,7 +39,8 @@ const policy = "default-src 'none'; style-src 'self'; script-src 'self'; connect
 // names, the server's address and the prefixes of other clients, so don't show it to one tenant of a shared Redis.
 //
 // A filter matches any part of a name, also as the page shows that name. A filter with * must match the whole name, and * stands
-// for any text. In the table of names, "Queued clients" counts clients, and "Waiting" counts the calls that are known to wait.
+// for any text. The page escapes backslashes and invisible characters as Go does, and a hash stands for the middle of a long name.
+// In the table of names, "Queued clients" counts clients, and "Waiting" counts the calls that are known to wait.
 //
 // A scan supplies the names, their order and the totals. An update reads its rows again in batches, which browsers with the same
 // filter and page share. Rarer scans find other prefixes, and the failing jobs that a filter excludes. All this takes about a tenth of

@@ -106,8 +106,8 @@ func TestFilterMatchesSubstringsAndPatterns(t *testing.T) {
 	}
 	h := slowMachineHandler(c)
 	for filter, want := range map[string][]string{
-		"order": {"order:1001", "reorder"}, " 100 ": {"order:1001"}, "order*": {"order:1001"}, `a\b`: {`a\b`}, `"><b>`: nil,
-		"cart[42]": {"cart[42]"}, "?": {"why?"}, "c*[*": {"cart[42]"}, "*der": {"reorder"}, `cart\x20`: {`cart\x20`, `cart\x20`},
+		"order": {"order:1001", "reorder"}, " 100 ": {"order:1001"}, "order*": {"order:1001"}, `a\b`: {`a\\b`}, `"><b>`: nil,
+		"cart[42]": {"cart[42]"}, "?": {"why?"}, "c*[*": {"cart[42]"}, "*der": {"reorder"}, `cart\x20`: {`cart\x20`, `cart\\x20`},
 		`\"q\"`: {`"q"`}, `\u202e\xff\n`: {`\u202e\xff\n`}, text(`C:\temp `): {`C:\\temp\x20`},
 	} {
 		page := get(h, "/?pattern="+url.QueryEscape(filter))

@@ -3,6 +3,8 @@ package holdfastui
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"slices"
 	"strings"
 	"sync"
@@ -14,12 +16,51 @@ import (
 // shortName returns a name as the page shows it. A long name keeps its beginning and its end, which the filter finds. A hash
 // stands for the middle, so that different names look different.
 func shortName(name string) string {
-	const head, tail, hashDigits = 60, 40, 6 // the first two are bytes
-	short := abbreviate(name)
-	if short == name {
+	const head, tail = 60, 40 // bytes
+	if abbreviate(name) == name {
 		return name
 	}
-	return name[:runeStart(name, head)] + "…" + short[len(short)-hashDigits:] + "…" + name[runeStart(name, len(name)-tail):]
+	return name[:runeStart(name, head)] + gapOf(name) + name[runeStart(name, len(name)-tail):]
+}
+
+// caption is like shortName for a node of a figure, which has less room. Its result is escaped.
+func caption(title string) string {
+	if fitsCaption(title) {
+		return text(title)
+	}
+	middle := gapOf(title)
+	room := (maxCaption - utf8.RuneCountInString(middle)) / 2
+	chars := strings.Split(title, "")
+	head, tail := chars[:min(room, len(chars))], chars[max(len(chars)-room, 0):]
+	for width(strings.Join(head, "")) > room {
+		head = head[:len(head)-1]
+	}
+	for width(strings.Join(tail, "")) > room {
+		tail = tail[1:]
+	}
+	return text(strings.Join(head, "") + middle + strings.Join(tail, ""))
+}
+
+func fitsCaption(s string) bool { return width(s) <= maxCaption }
+
+// width returns the number of characters that the page shows for s.
+func width(s string) int { return utf8.RuneCountInString(text(s)) }
+
+// gapOf returns what stands for the middle of a name.
+func gapOf(name string) string {
+	const digits = 6
+	hash := hashOf(name)
+	return "…" + hash[len(hash)-digits:] + "…"
+}
+
+// hashOf returns the hash with which a report abbreviates a long name. The name may be abbreviated already.
+func hashOf(name string) string {
+	const size = 8 // bytes
+	if short := abbreviate(name); abbreviation.MatchString(short) {
+		return short[len(short)-2*size:]
+	}
+	sum := sha256.Sum256([]byte(name))
+	return hex.EncodeToString(sum[:size])
 }
 
 // runeStart returns where the character at index i begins.
@@ -51,7 +92,11 @@ func deadlockLines(d holdfast.Deadlock) []string {
 	for i := range d.Steps {
 		d.Steps[i].Name = shortName(d.Steps[i].Name)
 	}
-	return d.Lines()
+	lines := d.Lines()
+	for i, line := range lines {
+		lines[i] = escapeHidden(line)
+	}
+	return lines
 }
 
 // withFullNames returns a copy of all in which the waits have their full names. Reports abbreviate a long name, and omit its end.

@@ -70,7 +70,7 @@ func (h *handler) scanFor(ctx context.Context, readings []reading) *scan {
 	for _, r := range readings {
 		s := h.scan(ctx, r.pattern())
 		for i := range s.Locks {
-			if r.hasHashOf(s.Locks[i].Name) {
+			if r.allowsGap(s.Locks[i].Name) {
 				all.Locks = append(all.Locks, s.Locks[i])
 			}
 		}

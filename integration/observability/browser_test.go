@@ -99,6 +99,19 @@ func (b *browser) await(expression string) {
 	}, "never true: %s", expression)
 }
 
+// read blocks until condition is true, and returns the value that another JavaScript expression has at that moment.
+func read[T any](b *browser, condition, expression string) T {
+	b.t.Helper()
+	quoted, err := json.Marshal("(" + condition + ") ? [" + expression + "] : []")
+	require.NoError(b.t, err)
+	var reply struct{ Result struct{ Value []T } }
+	redistest.Eventually(b.t, func() bool {
+		text, err := b.send("Runtime.evaluate", fmt.Sprintf(`{"expression": %s, "returnByValue": true}`, quoted))
+		return err == nil && json.Unmarshal(text, &reply) == nil && len(reply.Result.Value) == 1
+	}, "never true: %s", condition)
+	return reply.Result.Value[0]
+}
+
 const desktopWidth, phoneWidth = 1200, 375
 
 func (b *browser) resize(width int) {
