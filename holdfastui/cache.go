@@ -39,6 +39,7 @@ type cache[T any] struct {
 
 	mu      sync.Mutex
 	results map[string]*cached[T]
+	outages int // the calls of discard
 }
 
 // effort describes one search.
@@ -52,6 +53,16 @@ type cached[T any] struct {
 	value      T
 	validUntil time.Time
 	latest     time.Time // the limit of postpone
+	earliest   time.Time // the limit of discard
+
+	isDiscarded bool
+}
+
+// discard ends the reuse of r as soon as it may.
+func (r *cached[T]) discard() {
+	if !r.isSpoiled { // otherwise its rest is short already
+		r.validUntil, r.latest, r.isDiscarded = task.Earlier(r.validUntil, r.earliest), time.Time{}, true
+	}
 }
 
 // get returns the recent result for key, or else blocks until search has returned a new result.
@@ -61,13 +72,19 @@ func (c *cache[T]) get(key string, s share, search func() (T, effort)) T {
 		if isValid {
 			return previous.value, nil
 		}
+		outages := c.countOutages()
 		value, spent := search()
 		now, rest := time.Now(), s.rest(spent, previous.effort)
 		r := cached[T]{effort: spent, value: value, validUntil: now.Add(rest)}
 		if !spent.isSpoiled {
 			r.latest = r.validUntil.Add(rest + spent.cost) // that halves its share
 		}
+		r.earliest = now
+		if previous.isDiscarded { // so that repeated outages don't cause one search after another
+			r.earliest = now.Add(spoiledRestFactor * spent.cost)
+		}
 		c.store(key, r)
+		c.discardIfOutageSince(key, outages)
 		return value, nil
 	})
 	return result.(T)
@@ -94,6 +111,31 @@ func (c *cache[T]) postpone(key string, s share, cost time.Duration) {
 	defer c.mu.Unlock()
 	if r, ok := c.results[key]; ok && time.Now().Before(r.validUntil) && r.latest.After(r.validUntil) {
 		r.validUntil = task.Earlier(r.validUntil.Add((s.restFactor+1)*cost), r.latest)
+	}
+}
+
+// discard ends the reuse of all results, also of the searches that are running, because Redis may have lost its data.
+func (c *cache[T]) discard() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.outages++
+	for _, r := range c.results {
+		r.discard()
+	}
+}
+
+func (c *cache[T]) countOutages() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.outages
+}
+
+// discardIfOutageSince discards key's result if countOutages has changed from outages.
+func (c *cache[T]) discardIfOutageSince(key string, outages int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if r := c.results[key]; r != nil && c.outages != outages {
+		r.discard()
 	}
 }
 

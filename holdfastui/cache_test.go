@@ -76,3 +76,21 @@ func TestScanAndRereadsTogetherTakeATenthOfTheTime(t *testing.T) {
 		})
 	}
 }
+
+func TestOutageDiscardsASearchButRepeatedOutagesLeaveRedisTime(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var c cache[int]
+		searches := 0
+		update := func() int {
+			defer time.Sleep(2 * time.Second)
+			return c.get("*", scanShare, func() (int, effort) {
+				searches++
+				c.discard() // while the search runs
+				time.Sleep(3 * time.Second)
+				return searches, effort{cost: 3 * time.Second}
+			})
+		}
+		require.Equal(t, []int{1, 2, 2, 2, 2, 3}, []int{update(), update(), update(), update(), update(), update()})
+	})
+}

@@ -93,5 +93,9 @@ func (r reading) matches(name string) bool {
 	return ok && strings.HasSuffix(rest, r.parts[last]) && r.allowsGap(name)
 }
 
+func matchesAny(readings []reading, name string) bool {
+	return slices.ContainsFunc(readings, func(r reading) bool { return r.matches(name) })
+}
+
 // literal returns a pattern that matches only its argument.
 var literal = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`, `]`, `\]`).Replace

@@ -9,9 +9,11 @@ import (
 	"errors"
 	"html/template"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-go/holdfast"
@@ -46,10 +48,14 @@ const policy = "default-src 'none'; style-src 'self'; script-src 'self'; connect
 // filter and page share. Rarer scans find other prefixes, and the failing jobs that a filter excludes. All this takes about a tenth of
 // the time for each filter in use, and up to a twentieth for each further page of it. So on a large database a new name can take a
 // minute or two to appear, and a failing job that the filter excludes almost three. A filter with \ or … counts as up to three filters.
-// The handler repeats a read that an outage has spoiled at the next update, and then for up to a third of the time.
+// An outage discards all scans. So does a restart between two updates, if the client may use INFO. The handler then scans at the next
+// update, and while outages continue, for up to a third of the time.
+//
+// Reports can be a few seconds old. Where a report and a lock name different holders, the page shows the lock's holder.
+// A name in a report has its row even if no scan has found it.
 //
 // A scan stops after 3 s or 20,000 names, and a second scan with the same limits then looks only for jobs. The page
-// says if either has stopped early. It still shows up to 20 names for which the reports suggest a problem. If a cluster goes on
+// says if either has stopped early. It then names no oldest hold. If a cluster goes on
 // without some of its nodes, so does the page.
 func Handler(client *holdfast.Client) http.Handler {
 	return &handler{client: client, location: sync.OnceValue(client.Location), maxScanTime: maxScanTime, maxNames: maxNames}
@@ -65,6 +71,7 @@ type handler struct {
 	jobs     cache[*scan]
 	lists    cache[*list] // by page and filter
 	prefixes cache[prefixSearch]
+	restarts atomic.Uint64 // how many of the client's restarts have discarded the caches
 }
 
 // page is the data of page.html.
@@ -114,12 +121,24 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "holdfastui.Handler was given a nil client", http.StatusInternalServerError)
 	case asset == "page.css" || asset == "page.js":
 		serveAsset(w, r, asset)
-	case query.Has("lock"):
-		h.render(w, h.lockPage(r.Context(), query.Get("lock")))
 	default:
-		n, _ := strconv.Atoi(query.Get("page")) // anything but a number is the first page
-		h.render(w, h.overview(r.Context(), query.Get("pattern"), n))
+		h.render(w, h.read(r.Context(), query))
 	}
+}
+
+// read returns the page that query asks for.
+func (h *handler) read(ctx context.Context, query url.Values) (p page) {
+	h.discardAfterRestart()
+	if query.Has("lock") {
+		p = h.lockPage(ctx, query.Get("lock"))
+	} else {
+		n, _ := strconv.Atoi(query.Get("page")) // anything but a number is the first page
+		p = h.overview(ctx, query.Get("pattern"), n)
+	}
+	if p.showsOutage() && ctx.Err() == nil { // a browser that leaves is no outage
+		h.discardSearches()
+	}
+	return p
 }
 
 func serveAsset(w http.ResponseWriter, r *http.Request, name string) {
@@ -137,7 +156,9 @@ func (h *handler) overview(ctx context.Context, filter string, pageNumber int) p
 	if err != nil && !p.Missing.add(err) {
 		return page{Filter: p.Filter, Err: err}
 	}
-	p.Waits, p.List = h.withFullNames(ctx, all), h.list(ctx, p.Filter, pageNumber, all)
+	p.List = h.list(ctx, p.Filter, pageNumber, all)
+	p.Waits = h.withFullNames(ctx, p.List.locks.correct(all))
+	h.askAboutRestart(p.List)
 	if err != nil && p.List.Total == 0 && p.List.missing.Err != nil { // no node works
 		return page{Filter: p.Filter, Err: err}
 	}
@@ -159,6 +180,7 @@ func (h *handler) lockPage(ctx context.Context, name string) page {
 	if err != nil {
 		return page{Err: err}
 	}
+	info = locks{abbreviate(info.Key): &info}.correctInfo(info)
 	p := page{Lock: new(newRow(&info)), Waits: h.withFullNames(ctx, holdfast.Waits{At: info.At, Waits: info.SlowWaits, Deadlocks: info.Deadlocks})}
 	switch {
 	case info.ReportsErr != nil:

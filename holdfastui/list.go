@@ -12,7 +12,7 @@ import (
 
 const (
 	pageSize = 100
-	// maxSuspects is how many names from the reports, and how many of the oldest holds, are read again for a page.
+	// maxSuspects is how many names with a problem in the reports, and how many of the oldest holds, are read again for a page.
 	// For each box, pageSize are.
 	maxSuspects = 20
 )
@@ -27,6 +27,7 @@ type list struct {
 	LacksJobs  bool
 	ReadAt     time.Time // of the rows, by the server's clock; zero if there are none
 	missing    missing
+	locks      locks // all keys that were read again, also unused keys
 	// countedAt and rereadAt are when the scan and the rereads began, by this process's clock.
 	countedAt, rereadAt time.Time
 
@@ -34,20 +35,21 @@ type list struct {
 	Page, Pages                                                 int
 }
 
-// list returns the given page of the names that match filter, the problems first. A scan supplies the names, their order and the
-// totals. It can be over a minute old, so whatever the page shows of a name is read again.
+// list returns the given page of the names that match filter, the problems first. A scan and the reports supply the names, their order and
+// the totals. The scan can be over a minute old, so whatever the page shows of a name is read again.
 func (h *handler) list(ctx context.Context, filter string, page int, all holdfast.Waits) *list {
 	readings := readingsOf(filter)
 	names, jobs := h.scanFor(ctx, readings), &scan{}
 	if filter != "" {
 		jobs = h.scanJobs(ctx, readings)
 	}
-	page = min(max(page, 1), len(names.Locks)/pageSize+2) // suspects may add a page
+	most := len(names.Locks) + len(all.Holds) + len(all.Waits)
+	page = min(max(page, 1), most/pageSize+2) // suspects may add a page
 	return h.lists.get(fmt.Sprint(page, " ", filter), rereadShare, func() (*list, effort) {
-		l := &list{Incomplete: names.Incomplete, LacksJobs: names.LacksJobs || jobs.LacksJobs, countedAt: names.Began, rereadAt: time.Now(), Page: page}
+		l := &list{Incomplete: names.Incomplete, LacksJobs: names.LacksJobs || jobs.LacksJobs, countedAt: names.Began, rereadAt: time.Now(), Page: page, locks: make(locks)}
 		l.missing.add(names.Err)
 		l.missing.addOfDetails(jobs.Err)
-		t := &table{reader: h.reader(), list: l, byKey: make(map[string]entry)}
+		t := &table{reader: h.reader(), list: l, byKey: make(map[string]entry), longKeys: make(map[string]string), reported: reportedRows(all)}
 		t.add(jobs, entry{})
 		t.add(names, entry{isListed: true})
 		t.fill(context.WithoutCancel(ctx), readings, all)

@@ -94,7 +94,7 @@ func TestProblemsComeFirstHoweverManyNames(t *testing.T) {
 
 	h = slowMachineHandler(a)
 	h.maxNames = 3
-	page = await(t, h, "/", `(?s).*The search stopped early.*at least <strong>\d</strong> names.*<strong>2</strong> deadlocked.*`)[0]
+	page = await(t, h, "/", `(?s).*The search stopped early.*at least <strong>\d+</strong> names.*<strong>2</strong> deadlocked.*`)[0]
 	require.Equal(t, []string{"x", "y"}, listed(page)[:2])
 }
 

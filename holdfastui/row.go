@@ -25,26 +25,28 @@ const (
 type row struct {
 	*holdfast.Info
 	status status
+	// reportedKind is the Kind of a call if the row comes from the reports alone, and otherwise "".
+	reportedKind string
 }
 
 func newRow(i *holdfast.Info) row {
 	switch {
 	case i.IsDeadlocked():
-		return row{i, statusDeadlocked}
+		return row{Info: i, status: statusDeadlocked}
 	case i.IsStalled(inspect.StalledAfter):
-		return row{i, statusStuck}
+		return row{Info: i, status: statusStuck}
 	case len(i.Deadlocks) > 0:
-		return row{i, statusPossibleDeadlock}
+		return row{Info: i, status: statusPossibleDeadlock}
 	case isBrokenJob(i):
-		return row{i, statusBrokenJob}
+		return row{Info: i, status: statusBrokenJob}
 	case i.MayBeStalled(inspect.StalledAfter) && (i.Job == nil || isWaitedFor(i)):
-		return row{i, statusMayBeStuck}
+		return row{Info: i, status: statusMayBeStuck}
 	case isWaitedFor(i):
-		return row{i, statusWaitedFor}
+		return row{Info: i, status: statusWaitedFor}
 	case i.Held():
-		return row{i, statusHeld}
+		return row{Info: i, status: statusHeld}
 	}
-	return row{i, statusIdle}
+	return row{Info: i, status: statusIdle}
 }
 
 // isWaitedFor reports whether a call waits for the name. The standbys of a job don't count.
@@ -64,11 +66,17 @@ func (r row) KindName() string {
 	if r.Job != nil {
 		return "job"
 	}
+	if r.reportedKind != "" {
+		return kindOf(r.reportedKind)
+	}
 	return r.Info.KindName()
 }
 
 // Details omits the status of a job, which the page lays out itself.
 func (r row) Details() []string {
+	if r.reportedKind != "" {
+		return []string{"known only from a report"}
+	}
 	primitive := *r.Info
 	primitive.Job = nil
 	return primitive.Details()

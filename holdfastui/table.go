@@ -18,8 +18,10 @@ type table struct {
 	*list
 	reader    inspect.Reader
 	byKey     map[string]entry
-	cost      time.Duration // of the rereads, less an estimate of their round trips
-	lacksAges bool          // a reread couldn't read the reports
+	longKeys  map[string]string // the scanned keys that reports abbreviate, by abbreviation
+	reported  map[string]row    // by abbreviated key
+	cost      time.Duration     // of the rereads, less an estimate of their round trips
+	lacksAges bool              // a reread couldn't read the reports
 }
 
 type entry struct {
@@ -32,16 +34,19 @@ func (t *table) add(s *scan, e entry) {
 	for i := range s.Locks {
 		e.row = newRow(&s.Locks[i])
 		t.byKey[e.Key] = e
+		if short := abbreviate(e.Key); short != e.Key {
+			t.longKeys[short] = e.Key
+		}
 	}
 }
 
 func (t *table) fill(ctx context.Context, readings []reading, all holdfast.Waits) {
-	t.reread(ctx, readings, suspects(all, t.sorted()))
+	t.addReported(readings)
+	t.reread(ctx, readings, slices.Concat(suspects(all, t.sorted()), waitedFor(all)))
 	var listed []string
 	counted := t.sorted()
 	for _, e := range counted {
 		if e.isListed {
-			t.count(e.row)
 			listed = append(listed, e.Key)
 		}
 	}
@@ -55,13 +60,22 @@ func (t *table) fill(ctx context.Context, readings []reading, all holdfast.Waits
 		}
 	}
 	t.reread(ctx, readings, keys)
+	for _, e := range counted {
+		if e.reportedKind != "" { // unlike a scan, a report never showed that the name is in use
+			e = t.byKey[e.Key]
+		}
+		if e.isListed {
+			t.count(e.row)
+		}
+	}
 	for _, key := range shown {
-		if e, isInUse := t.byKey[key]; isInUse {
+		if e := t.byKey[key]; e.isListed {
 			t.Rows = append(t.Rows, e.row)
 		}
 	}
 	entries := t.sorted()
-	if oldest = byOldestHold(entries); len(oldest) > 0 && oldest[0].isReread {
+	hasAllNames := !t.Incomplete && !t.missing.hasNames()
+	if oldest = byOldestHold(entries); hasAllNames && len(oldest) > 0 && oldest[0].isReread {
 		t.Oldest = oldest[0].Info
 	}
 	t.Stuck, t.BrokenJobs = box(entries, isStuck), box(entries, hasBrokenJob)
@@ -106,7 +120,7 @@ func (t *table) sorted() []entry {
 
 // reread gives the keys their current state, and removes those that are unused or can't be read.
 func (t *table) reread(ctx context.Context, readings []reading, keys []string) {
-	keys = slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return t.byKey[key].isReread })
+	keys = t.unread(keys)
 	if len(keys) == 0 {
 		return
 	}
@@ -115,15 +129,42 @@ func (t *table) reread(ctx context.Context, readings []reading, keys []string) {
 	}
 	began := time.Now()
 	defer func() { t.cost += max(time.Since(began)-2*t.reader.Services.Runner.RoundTrip(), 0) }() // the keys, and then the reports
+	var read []*holdfast.Info
 	for info, err := range t.reader.Keys(ctx, keys) {
 		t.missing.add(err)
 		t.missing.addOfDetails(info.ReportsErr)
 		t.lacksAges = t.lacksAges || info.ReportsErr != nil
-		if err == nil && !isUnused(info) && !isIdleToken(info) && (info.Kind != holdfast.KindUnknown || info.Job != nil) {
-			isListed := slices.ContainsFunc(readings, func(r reading) bool { return r.matches(info.Name) })
-			t.byKey[info.Key], t.ReadAt = entry{newRow(&info), isListed, true}, task.Later(t.ReadAt, info.At)
+		if err == nil {
+			t.locks[abbreviate(info.Key)] = &info
+			read = append(read, &info)
 		}
 	}
+	for _, i := range read { // only now, because a deadlock depends on several keys
+		info := *i
+		if r := t.reported[abbreviate(info.Key)]; r.Info != nil && !info.Held() && len(info.SlowWaits) == 0 {
+			info.SlowWaits = r.SlowWaits // a snapshot of an idle key has no reports
+		}
+		if info = t.locks.correctInfo(info); hasRow(info) {
+			t.byKey[info.Key] = entry{newRow(&info), matchesAny(readings, info.Name), true}
+			t.ReadAt = task.Later(t.ReadAt, info.At)
+		}
+	}
+}
+
+// unread returns the full form of each key that can be read and wasn't yet.
+func (t *table) unread(keys []string) (full []string) {
+	for _, key := range keys {
+		if t.locks[abbreviate(key)] == nil && !t.isUnresolved(key) && !slices.Contains(full, t.fullKey(key)) {
+			full = append(full, t.fullKey(key))
+		}
+	}
+	return full
+}
+
+// hasRow reports whether a name is in use, or a call waits for it.
+func hasRow(i holdfast.Info) bool {
+	isIdle := isUnused(i) || isIdleToken(i) || (i.Kind == holdfast.KindUnknown && i.Job == nil)
+	return !isIdle || len(i.SlowWaits) > 0
 }
 
 // suspects returns the keys that are in a cycle, are waited for behind an old hold, or had a problem in the scan. The page
@@ -135,25 +176,20 @@ func suspects(all holdfast.Waits, scanned []entry) (keys []string) {
 			keys = append(keys, key)
 		}
 	}
-	addReported := func(key string) {
-		if !abbreviation.MatchString(key) { // a search for each would delay the page without a bound
-			add(key)
-		}
-	}
 	for _, d := range all.Deadlocks {
 		for _, w := range d.Steps {
-			addReported(w.Key)
+			add(w.Key)
 		}
 	}
 	isOld := func(c inspect.Call) bool { return !c.Expected && c.Age > inspect.StalledAfter }
 	for _, w := range all.Waits {
 		if len(w.BlockedBy) > 0 && isOld(w.BlockedBy[0].Call) {
-			addReported(w.Key)
+			add(w.Key)
 		}
 	}
 	for _, w := range all.Waits { // after those, because a long queue may be moving
 		if isOld(w.Call) {
-			addReported(w.Key)
+			add(w.Key)
 		}
 	}
 	for _, hadProblem := range []func(row) bool{isInCycle, isStuck, hasBrokenJob} {

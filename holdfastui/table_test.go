@@ -22,6 +22,7 @@ func keepScans(h *handler) {
 		for _, r := range c.results {
 			if r.value != nil {
 				r.validUntil = time.Now().Add(redistest.Never)
+				r.earliest = r.validUntil // a stalled machine may look like an outage
 			}
 		}
 	}
@@ -40,7 +41,7 @@ func TestPagesAreCurrentWhileAScanIsReused(t *testing.T) {
 	}
 	require.NoError(t, errors.Join(first.Unlock(t.Context()), gone.Unlock(t.Context())))
 	lock(t, next, name)
-	lock(t, c, "later")
+	require.NoError(t, redistest.For(t).Client(t).Set(t.Context(), t.Name()+":later", 1, 0).Err()) // no report names a counter
 	for target, h := range handlers {
 		page := await(t, h, target, `(?s).*successor.*`)[0]
 		require.NotContains(t, page, "lock=gone")
@@ -57,6 +58,7 @@ func TestSummaryDropsADeadlockThatHasEndedWhileAScanIsReused(t *testing.T) {
 	t.Cleanup(calls.Wait)
 	calls.Go(func() { _, _ = a.Lock("y").Lock(x.Context()) })
 	calls.Go(func() { _, _ = b.Lock("x").Lock(y.Context()) })
+	await(t, slowMachineHandler(a), "/?lock=x", "<h2>Deadlock") // so that the scan has it, and not only the rereads
 	h := awaitScan(t, connect(t, redistest.For(t).URL()), "/", "2 deadlocked")
 	require.NoError(t, errors.Join(a.Shutdown(t.Context()), b.Shutdown(t.Context())))
 	await(t, h, "/", "Nothing is held")
@@ -106,9 +108,9 @@ func TestStuckNameIsRereadBesideALargeDeadlock(t *testing.T) {
 	t.Parallel()
 	var scanned []entry
 	for i := range 2 * pageSize {
-		scanned = append(scanned, entry{row: row{&holdfast.Info{Key: fmt.Sprint(i), Deadlocks: []holdfast.Deadlock{{}}}, statusDeadlocked}})
+		scanned = append(scanned, entry{row: row{Info: &holdfast.Info{Key: fmt.Sprint(i), Deadlocks: []holdfast.Deadlock{{}}}, status: statusDeadlocked}})
 	}
-	require.Contains(t, suspects(holdfast.Waits{}, append(scanned, entry{row: row{&holdfast.Info{Key: "stuck"}, statusStuck}})), "stuck")
+	require.Contains(t, suspects(holdfast.Waits{}, append(scanned, entry{row: row{Info: &holdfast.Info{Key: "stuck"}, status: statusStuck}})), "stuck")
 }
 
 func TestScanForJobsPostponesThatOfTheFilter(t *testing.T) {
@@ -140,4 +142,12 @@ func TestFailedScanForJobsIsShownButLeavesTheTableComplete(t *testing.T) {
 	page := get(h, "/?pattern=n")
 	require.Contains(t, page, "failing jobs may be missing: refused")
 	require.Contains(t, page, "No name in use matches")
+}
+
+func TestFilterMatchesOnlyTheKnownPartOfAReportedName(t *testing.T) {
+	t.Parallel()
+	name := abbreviate("order:" + strings.Repeat("n", 300) + "z")
+	for filter, want := range map[string]bool{"": true, "order": true, name: true, "…": false, "*n": false} {
+		require.Equal(t, want, matchesReported(readingsOf(filter), name), filter)
+	}
 }

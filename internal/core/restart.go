@@ -33,6 +33,7 @@ type Held struct {
 // restartWatch is the state of both.
 type restartWatch struct {
 	isAsking atomic.Bool
+	count    atomic.Uint64 // the calls of Recheck
 
 	mu sync.Mutex
 	// rechecks cancels the rechecks of each server, which its next restart replaces.
@@ -83,9 +84,13 @@ func (s *Services) keyOfEachServer() (chosen []string) {
 	return chosen
 }
 
+// Restarts returns how often the client has found that another process has become one of its servers.
+func (s *Services) Restarts() uint64 { return s.restarts.count.Load() }
+
 // Recheck checks all holds on a server in the background, because another process has become that server.
 func (s *Services) Recheck(server script.Server) {
 	w := &s.restarts
+	w.count.Add(1)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if cancel := w.rechecks[server]; cancel != nil {
