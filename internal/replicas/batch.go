@@ -18,8 +18,10 @@ type Batch struct {
 	HidesCount bool
 }
 
-// Next is the work that a batch has made due. The caller must run each part that isn't nil, in the background.
+// Next is what follows from a batch.
 type Next struct {
+	Grants Grants
+	// The caller must run each of these that isn't nil, in the background.
 	Probe   *Probe
 	Inquiry *Inquiry
 	Survey  *Survey
@@ -29,11 +31,12 @@ type Next struct {
 func (r *Rule) Observe(b Batch) Next {
 	r.mu.Lock()
 	defer r.unlock()
+	next := Next{Grants: Grants{r, b.Need, b.Acks, b.Count}}
 	if b.Count != nil {
 		r.noteSuccessionLocked(b.Count)
 	}
 	if r.isRetiredLocked(b.Count) {
-		return Next{}
+		return next
 	}
 	switch {
 	case b.LacksWait != nil:
@@ -50,7 +53,7 @@ func (r *Rule) Observe(b Batch) Next {
 	if b.HasGrant && b.Need > 0 {
 		r.onAcknowledgedLocked(b.Acks, b.SentAt)
 	}
-	next := Next{Probe: r.startProbeLocked(b.RepliedAt), Inquiry: r.startInquiryLocked(b.RepliedAt)}
+	next.Probe, next.Inquiry = r.startProbeLocked(b.RepliedAt), r.startInquiryLocked(b.RepliedAt)
 	hasGivenUp := r.probes.formerNeed > 0
 	if b.Need > 0 || hasGivenUp { // beside a client's first WAIT, the survey would open a connection
 		next.Survey = r.startSurveyLocked(b.RepliedAt)
@@ -68,7 +71,7 @@ const (
 	Outdated                 // the need has risen since it was sent, so it must be sent again
 	AwaitsCount              // the server has sent no count of a primary yet
 	AwaitsProbe              // the server hides its replicas, and no probe has counted them yet
-	AwaitsCensus             // see OnCensus
+	AwaitsCensus             // see Census
 	Retired                  // the server has been replaced as the primary
 	ActiveReplica            // the server is a replica that accepts writes, and another may grant the same
 )
@@ -77,25 +80,33 @@ func (a Admission) String() string {
 	return [...]string{"admitted", "unacknowledged", "outdated", "awaits a count", "awaits a probe", "awaits a census", "retired", "active replica"}[a]
 }
 
-// Admit returns whether the grants of a batch count now. It changes nothing.
-func (r *Rule) Admit(b *Batch) Admission {
+// Grants are those of a batch that the rule has observed.
+type Grants struct {
+	rule       *Rule
+	need, acks int
+	count      *Count
+}
+
+// Admit returns whether the grants count now. It changes nothing. With AwaitsCensus, it returns the census that the caller must take.
+func (g Grants) Admit() (Admission, *Census) {
+	r := g.rule
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
 	case r.isActiveReplica:
-		return ActiveReplica
+		return ActiveReplica, nil
 	case r.state == Uncounted && r.isHidden:
-		return AwaitsProbe
+		return AwaitsProbe, nil
 	case r.state == Uncounted:
-		return AwaitsCount
-	case r.isRetiredLocked(b.Count):
-		return Retired
+		return AwaitsCount, nil
+	case r.isRetiredLocked(g.count):
+		return Retired, nil
 	case r.awaitsCensus:
-		return AwaitsCensus
-	case b.Acks < b.Need:
-		return Unacknowledged
-	case b.Acks < r.need:
-		return Outdated
+		return AwaitsCensus, &Census{r}
+	case g.acks < g.need:
+		return Unacknowledged, nil
+	case g.acks < r.need:
+		return Outdated, nil
 	}
-	return Admitted
+	return Admitted, nil
 }

@@ -7,12 +7,14 @@ import (
 	"time"
 )
 
-// A primary that has been replaced or cut off no longer lists its replicas, so a new client would wait for none. The census
-// compares its count with the live replicas of a sentinel or the slot map, before the first grant.
+// A Census compares a new client's count with the live replicas of a sentinel or the slot map, before the first grant. A primary that
+// has been replaced or cut off no longer lists its replicas, so the client would otherwise wait for none.
+type Census struct{ rule *Rule }
 
-// OnCensus records how many replicas are live, or 0 if that is refused. Those that the primary doesn't list in any state are a
+// End records how many replicas are live, or 0 if that is refused. Those that the primary doesn't list in any state are a
 // shortfall. It returns the inquiry that the caller must then run, or nil.
-func (r *Rule) OnCensus(now time.Time, live int) *Inquiry {
+func (census *Census) End(now time.Time, live int) *Inquiry {
+	r := census.rule
 	r.mu.Lock()
 	defer r.unlock()
 	c := &r.count

@@ -30,9 +30,9 @@
 //
 // # Use
 //
-// [Rule.Plan] says what a batch must carry. [Rule.Observe] takes all that the batch has shown, and returns the work that is due:
-// a [Probe], an [Inquiry] or a [Survey]. Only those values can report their outcomes, so the caller has no order to get wrong. [Rule.Admit]
-// says whether the batch's grants count.
+// [Rule.Plan] says what a batch must carry. [Rule.Observe] takes all that the batch has shown. It returns the batch's [Grants],
+// which say whether they count and may ask for a [Census], and the work that is due: a [Probe], an [Inquiry] or a [Survey]. Only
+// those values can report their outcomes, so the caller has no order to get wrong.
 //
 // rule.go has the states and the counts, and batch.go applies a batch. inquiry.go and lower.go leave Doubting, raise.go has the
 // probes, and relapses.go keeps a replica that fails again and again from costing a pause each time.

@@ -152,8 +152,9 @@ func TestCensusMakesUnlistedReplicasAShortfall(t *testing.T) {
 		count := b.countOf(0)
 		count.Listed = test.listed
 		b.sees(count)
-		require.Equal(t, AwaitsCensus, b.Admit(&Batch{Need: 1, Acks: 1}), name)
-		require.Equal(t, test.state == Doubting, b.OnCensus(b.now, test.live) != nil, name)
+		admission, census := b.observe(Batch{SentAt: b.now, RepliedAt: b.now}).Admit()
+		require.Equal(t, AwaitsCensus, admission, name)
+		require.Equal(t, test.state == Doubting, census.End(b.now, test.live) != nil, name)
 		b.is(test.state, test.need)
 	}
 }

@@ -47,8 +47,8 @@ func (b *bench) followsSuccessor() {
 func (b *bench) admission(c *Count) Admission {
 	need := b.Plan(b.now).Need
 	batch := Batch{SentAt: b.now, RepliedAt: b.now, Need: need, Acks: need, HasGrant: true, Count: c}
-	b.observe(batch)
-	return b.Admit(&batch)
+	admission, _ := b.observe(batch).Admit()
+	return admission
 }
 
 func TestRetiredPrimaryReturnsWithItsEarlierNeed(t *testing.T) {

@@ -59,7 +59,7 @@ type Rule struct {
 	surveys  surveys
 	tenure   tenure
 	retired  retirement
-	// awaitsCensus means that no grant counts before OnCensus.
+	// awaitsCensus means that no grant counts before a Census has ended.
 	awaitsCensus bool
 }
 

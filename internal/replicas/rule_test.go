@@ -47,12 +47,19 @@ func newUncounted(t *testing.T) *bench {
 
 func (b *bench) pass(d time.Duration) { b.now = b.now.Add(d) }
 
-func (b *bench) observe(batch Batch) {
+// admit returns the admission of a batch that shows nothing but its acknowledgments.
+func (b *bench) admit(need, acks int) Admission {
+	admission, _ := Grants{rule: b.Rule, need: need, acks: acks}.Admit()
+	return admission
+}
+
+func (b *bench) observe(batch Batch) Grants {
 	next := b.Observe(batch)
 	require.False(b.t, next.Probe != nil && b.probe != nil, "a second probe")
 	require.False(b.t, next.Inquiry != nil && b.inquiry != nil, "a second inquiry")
 	b.probe, b.inquiry = cmp.Or(next.Probe, b.probe), cmp.Or(next.Inquiry, b.inquiry)
 	b.survey = cmp.Or(next.Survey, b.survey)
+	return next.Grants
 }
 
 func (b *bench) countOf(lags ...int) *Count {
@@ -247,15 +254,15 @@ func TestWaitWithoutAGrantEndsNoDoubt(t *testing.T) {
 
 func TestAdmission(t *testing.T) {
 	b := newUncounted(t)
-	require.Equal(t, AwaitsCount, b.Admit(&Batch{}))
+	require.Equal(t, AwaitsCount, b.admit(0, 0))
 	b.hides()
-	require.Equal(t, AwaitsProbe, b.Admit(&Batch{}))
+	require.Equal(t, AwaitsProbe, b.admit(0, 0))
 	b.counts(0, 0)
-	require.Equal(t, Outdated, b.Admit(&Batch{Need: 1, Acks: 1}))
-	require.Equal(t, Unacknowledged, b.Admit(&Batch{Need: 2, Acks: 1}))
-	require.Equal(t, Admitted, b.Admit(&Batch{Need: 1, Acks: 2}))
+	require.Equal(t, Outdated, b.admit(1, 1))
+	require.Equal(t, Unacknowledged, b.admit(2, 1))
+	require.Equal(t, Admitted, b.admit(1, 2))
 	b.sees(&Count{IsActiveReplica: true})
-	require.Equal(t, ActiveReplica, b.Admit(&Batch{Need: 2, Acks: 2}))
+	require.Equal(t, ActiveReplica, b.admit(2, 2))
 }
 
 func TestOnlyALaterGrantEndsTheDoubt(t *testing.T) {

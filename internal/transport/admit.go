@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,66 +36,68 @@ func (t *Transport) admit(ctx context.Context, c *script.Call, got *outcome) (mu
 	if got.err != nil || b == nil {
 		return false
 	}
-	isPaused := c.IsNewHold && b.cover.newHolds != restarts.Admitted
-	if b.replication == nil && !isPaused || !isGrant(c, got.val) {
+	byRestarts := restarts.Admitted
+	if c.IsNewHold {
+		byRestarts = b.cover.newHolds
+	}
+	if b.replication == nil && byRestarts == restarts.Admitted || c.IsGrant == nil || !c.IsGrant(got.val) {
 		return false
 	}
-	if b.replication != nil {
-		got.objection = t.replicasObjection(ctx, b.server, c.Keys[0], b.replication)
-	}
-	switch {
-	case !isPaused, got.objection != nil && !errors.Is(got.objection, errOutdated):
-	case b.cover.newHolds == restarts.Unproven:
-		got.objection = errUnproven
-	case got.objection == nil:
-		got.objection = script.ErrRestarted
-	}
+	byReplicas, err := t.replicasAdmission(ctx, b.server, c.Keys[0], b.replication)
+	got.objection = cmp.Or(err, objectionTo(byReplicas, byRestarts, b.replication))
 	return errors.Is(got.objection, errOutdated)
 }
 
-func isGrant(c *script.Call, val any) bool { return c.IsGrant != nil && c.IsGrant(val) }
-
-// replicasObjection returns why the replicas keep a grant from counting, or nil. A client's first grant may block here, until
-// they are counted.
-func (t *Transport) replicasObjection(ctx context.Context, s *server, key string, r *replication) error {
-	if s.replicas == nil {
-		if r.hasTimedOut() {
-			return &errs.NotReplicatedError{Acks: r.seen.Acks, Want: r.need, Timeout: r.timeout}
-		}
-		return nil
+// objectionTo returns why a grant doesn't count, or nil. r is nil only if the replicas admit the grant.
+func objectionTo(byReplicas replicas.Admission, byRestarts restarts.Admission, r *replication) error {
+	switch {
+	case byReplicas == replicas.ActiveReplica:
+		return ErrActiveReplica
+	case byReplicas == replicas.Retired:
+		return errRetired
+	case byReplicas == replicas.Unacknowledged:
+		return fmt.Errorf("%w: %d of %d have acknowledged the write; %s", script.ErrSilentReplica, r.seen.Acks, r.need, whenGivenUp)
+	case byReplicas != replicas.Admitted && byReplicas != replicas.Outdated:
+		return errUncounted
+	case byRestarts == restarts.Unproven: // before errOutdated, because sending the grant again at once wouldn't prove it
+		return errUnproven
+	case byReplicas == replicas.Outdated:
+		return errOutdated
+	case byRestarts == restarts.Paused:
+		return script.ErrRestarted
 	}
-	admission := s.replicas.Admit(&r.seen)
-	if admission == replicas.AwaitsProbe || admission == replicas.AwaitsCensus {
+	return nil
+}
+
+// replicasAdmission returns whether the replicas admit a grant, or an objection that the rule has no part in. r may be nil. A
+// client's first grant may block here, until the replicas are counted.
+func (t *Transport) replicasAdmission(ctx context.Context, s *server, key string, r *replication) (_ replicas.Admission, err error) {
+	if s.replicas == nil && r.hasTimedOut() {
+		err = &errs.NotReplicatedError{Acks: r.seen.Acks, Want: r.need, Timeout: r.timeout}
+	}
+	if s.replicas == nil || r == nil {
+		return replicas.Admitted, err
+	}
+	admission, census := r.grants.Admit()
+	if admission == replicas.AwaitsProbe || census != nil {
 		began := time.Now()
-		var err error
-		if admission == replicas.AwaitsProbe {
-			err = t.probeFirst(ctx, s, key)
+		if census != nil {
+			err = t.takeCensus(s, key, census)
 		} else {
-			err = t.takeCensus(s, key)
+			err = t.probeFirst(ctx, s, key)
 		}
 		if err != nil {
-			return script.Pause("counting the replicas: " + Redact(err).Error()) // its class says nothing about the grant
+			return admission, script.Pause("counting the replicas: " + Redact(err).Error()) // its class says nothing about the grant
 		}
 		if time.Since(began) > script.ShortTimeout {
-			return errCountedLate
+			return admission, errCountedLate
 		}
-		admission = s.replicas.Admit(&r.seen)
+		admission, _ = r.grants.Admit()
 	}
-	switch admission {
-	case replicas.Admitted:
-		return nil
-	case replicas.Unacknowledged:
-		return fmt.Errorf("%w: %d of %d have acknowledged the write; %s", script.ErrSilentReplica, r.seen.Acks, r.need, whenGivenUp)
-	case replicas.Outdated:
-		return errOutdated
-	case replicas.Retired:
+	if admission == replicas.Retired {
 		t.leavePrimary(s)
-		return errRetired
-	case replicas.ActiveReplica:
-		return ErrActiveReplica
-	default:
-		return errUncounted
 	}
+	return admission, nil
 }
 
 // object gives the reply of a grant the objection of s. A pause counts as a lost reply, so the caller retries. Any other objection is

@@ -7,14 +7,16 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/replicas"
 )
 
 // takeCensus gives the rule of s its census. Concurrent callers share one. key is any key of s.
-func (t *Transport) takeCensus(s *server, key string) error {
+func (t *Transport) takeCensus(s *server, key string, census *replicas.Census) error {
 	_, err, _ := s.firstUse.Do("census", func() (any, error) {
 		live, err := t.liveReplicas(t.cfg.Tasks.Context(), s, key)
 		if err == nil {
-			t.startInquiry(s, key, s.replicas.OnCensus(time.Now(), live))
+			t.startInquiry(s, key, census.End(time.Now(), live))
 		}
 		return nil, err
 	})

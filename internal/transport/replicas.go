@@ -82,8 +82,9 @@ type replication struct {
 	// countAfter, unless it is nil, follows the WAIT of a probe.
 	countAfter *redis.StringCmd
 
-	seen replicas.Batch
-	err  error // of WAIT
+	seen   replicas.Batch
+	err    error           // of WAIT
+	grants replicas.Grants // once the rule has seen it
 }
 
 // execReplicated sends the commands of b, and then what the plans for s add.
@@ -174,6 +175,7 @@ func (t *Transport) informRule(s *server, b *batch) {
 	}
 	r.seen.HasGrant = r.need > 0 && b.hasGrant()
 	next := s.replicas.Observe(r.seen)
+	r.grants = next.Grants
 	if probe := next.Probe; probe != nil {
 		t.cfg.Tasks.Go(func() { _ = t.probe(context.Background(), s, key, probe) }) // the rule has the outcome, and asks again
 	}
