@@ -107,7 +107,7 @@ func (c *command) awaitRetryInPause(reply *script.Reply) bool {
 // givesWay reports whether a command that a restart has paused holds up other operations, such as a release, and has only grants
 // that their batch asks for again. A silent replica may be a failover, which would lose the undo, so that pause is waited out.
 func (c *command) givesWay(pause error) bool {
-	if !errors.Is(pause, script.ErrRestarted) || slices.ContainsFunc(c.ops, func(p *pendingOp) bool { return p.isNewHold() && p.reply != nil }) {
+	if !script.SparesEarlierHolds(pause) || slices.ContainsFunc(c.ops, func(p *pendingOp) bool { return p.isNewHold() && p.reply != nil }) {
 		return false
 	}
 	c.queue.client.mu.Lock()
@@ -180,7 +180,7 @@ func (c *command) deliverResults(rec record, err error, roundTrip time.Duration)
 	var retry []*pendingOp
 	for i, p := range c.ops {
 		switch result := rec.results[i]; {
-		case err != nil && p.Grants && result.grants() && (p.isNewHold() || !errors.Is(err, script.ErrRestarted)):
+		case err != nil && p.Grants && result.grants() && (p.isNewHold() || !script.SparesEarlierHolds(err)):
 			c.queue.noteUnreplicated(c.seq)
 			reply := Reply{Result: result, SentAt: c.sentAt, ServerTime: rec.now, Err: err, MaybeRan: true, Unreplicated: c.seq}
 			if p.OnUnreplicated != nil {

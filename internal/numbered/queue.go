@@ -247,11 +247,10 @@ func (q *queue) deadline(p *pendingOp) time.Time {
 	q.client.mu.Lock()
 	defer q.client.mu.Unlock()
 	cfg := &q.client.cfg
-	deadline := cfg.Runner.Postpone(q.key, p.Deadline, cfg.Timeout, q.lastErr)
 	if p.Grants {
-		return task.Later(deadline, cfg.Runner.Outlast(q.key, p.Deadline.Add(-cfg.Timeout), cfg.Timeout))
+		return cfg.Runner.GrantDeadline(q.key, p.Deadline, cfg.Timeout, q.lastErr)
 	}
-	return deadline
+	return cfg.Runner.Postpone(q.key, p.Deadline, cfg.Timeout, q.lastErr)
 }
 
 func (q *queue) setLastErr(err error) {

@@ -101,11 +101,9 @@ func (s sender) LastError() error         { return s.obj.Svc.Numbered.LastError(
 func (s sender) ServerError() error       { return s.obj.Svc.Runner.Server(s.obj.key).Err() }
 func (s sender) RoundTrip() time.Duration { return s.obj.Svc.Runner.RoundTrip() }
 
-func (s sender) Postpone(deadline time.Time) time.Time {
-	return s.obj.Svc.Postpone(s.obj.key, deadline, s.LastError())
+func (s sender) GrantDeadline(deadline time.Time) time.Time {
+	return s.obj.Svc.Runner.GrantDeadline(s.obj.key, deadline, s.obj.Svc.CommandTimeout, s.LastError())
 }
-
-func (s sender) Outlast(began time.Time) time.Time { return s.obj.Svc.Outlast(s.obj.key, began) }
 
 // Submit also makes Shutdown wait for the batch.
 func (s sender) Submit(b numbered.Batch) bool {

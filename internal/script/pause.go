@@ -20,6 +20,14 @@ func (r *Runner) Outlast(key string, began time.Time, timeout time.Duration) tim
 	return task.Earlier(r.Server(key).PausedAt().Add(timeout), began.Add(pauseTimeouts*timeout))
 }
 
+// GrantDeadline is Postpone for a call that grants something, and so also outlasts a pause.
+func (r *Runner) GrantDeadline(key string, deadline time.Time, timeout time.Duration, lastErr error) time.Time {
+	return task.Later(r.Postpone(key, deadline, timeout, lastErr), r.Outlast(key, deadline.Add(-timeout), timeout))
+}
+
+// SparesEarlierHolds reports whether err is a pause that only new holds get. Other commands shouldn't wait behind those.
+func SparesEarlierHolds(err error) bool { return errors.Is(err, ErrRestarted) }
+
 // ErrPaused matches the error of a grant that doesn't count yet, although the server has answered it. Reply.Val is then set.
 var ErrPaused = errors.New("grants are paused")
 

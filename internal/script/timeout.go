@@ -4,8 +4,6 @@ import (
 	"context"
 	"sync"
 	"time"
-
-	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // ShortTimeout is the timeout of an inline command, and the least timeout of WithShortTimeout.
@@ -46,17 +44,16 @@ type callTimeout struct {
 // startTimeout calls cancel with ErrCommandTimeout at the deadline of c.
 func (r *Runner) startTimeout(c *Call, deadline time.Time, cancel context.CancelCauseFunc) *callTimeout {
 	t, timeout := &callTimeout{}, time.Until(deadline)
-	key, outlastsPause := c.Keys[0], c.OutlastsPause
+	key, extend := c.Keys[0], (*Runner).Postpone
+	if c.OutlastsPause {
+		extend = (*Runner).GrantDeadline
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.timer = time.AfterFunc(timeout, func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		end := r.Postpone(key, deadline, timeout, t.lastErr)
-		if outlastsPause {
-			end = task.Later(end, r.Outlast(key, deadline.Add(-timeout), timeout))
-		}
-		if left := time.Until(end); left > 0 && t.timer != nil {
+		if left := time.Until(extend(r, key, deadline, timeout, t.lastErr)); left > 0 && t.timer != nil {
 			t.timer.Reset(left)
 		} else {
 			cancel(ErrCommandTimeout)

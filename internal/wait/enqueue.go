@@ -9,7 +9,6 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
@@ -84,9 +83,9 @@ func (l *Loop) block(ctx context.Context, w *waiter, timeout <-chan time.Time) b
 
 // awaitReply is block for a single attempt, which ends at its command timeout.
 func (l *Loop) awaitReply(ctx context.Context, w *waiter, start time.Time) {
-	for overdue := start.Add(l.CommandTimeout); !l.block(ctx, w, time.After(time.Until(overdue))); {
-		overdue = task.Later(w.Sender.Postpone(overdue), w.Sender.Outlast(start))
-		if !overdue.After(time.Now()) {
+	deadline := start.Add(l.CommandTimeout)
+	for overdue := deadline; !l.block(ctx, w, time.After(time.Until(overdue))); {
+		if overdue = w.Sender.GrantDeadline(deadline); !overdue.After(time.Now()) {
 			return
 		}
 	}

@@ -75,10 +75,8 @@ type Sender interface {
 	LastError() error
 	// ServerError is script.Server.Err.
 	ServerError() error
-	// Postpone is script.Runner.Postpone for the command timeout.
-	Postpone(deadline time.Time) time.Time
-	// Outlast is script.Runner.Outlast for the command timeout.
-	Outlast(began time.Time) time.Time
+	// GrantDeadline is script.Runner.GrantDeadline for the command timeout.
+	GrantDeadline(deadline time.Time) time.Time
 	// RoundTrip returns how long recent commands took.
 	RoundTrip() time.Duration
 }

@@ -70,8 +70,7 @@ func (*stock) RoundTrip() time.Duration { return roundTrip }
 
 func (*stock) WorkChanged() {}
 
-func (s *stock) Outlast(began time.Time) time.Time     { return began }
-func (s *stock) Postpone(deadline time.Time) time.Time { return deadline }
+func (s *stock) GrantDeadline(deadline time.Time) time.Time { return deadline }
 
 func (s *stock) IsHeldBack() bool { return false }
 
