@@ -33,7 +33,7 @@
 //	attempt.go   Once chooses the script's text, loads it after NOSCRIPT, and builds the Reply.
 //	             urgent.go does that for Batch, and read.go for a query.
 //	send.go      finds the server, makes the batch, follows a redirection, and skips closed connections.
-//	queue.go     holds the batch until it may leave. pause.go decides when, and route.go on which connection.
+//	queue.go     holds the batch until it may leave. gap.go decides when, and route.go on which connection.
 //	write.go     hands the batch to go-redis, with its timeout and its INFO, WAIT or HELLO.
 //
 // A goroutine that sends a command grows its stack to 8 KB in advance (task.GrowStack). These steps, go-redis and TLS nearly fill

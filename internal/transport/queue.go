@@ -168,7 +168,7 @@ func (s *server) dispatchFirstLocked(now time.Time, b *batch) bool {
 }
 
 // batchSizeLocked returns how many callers may share the next batch of a class, and whether a batch of that size leaves
-// without a pause. While the gate is throttled, even a full batch is spaced. If all admitted commands left at once,
+// without a gap. While the gate is throttled, even a full batch is spaced. If all admitted commands left at once,
 // the server would be idle while they travel.
 func (s *server) batchSizeLocked(c *classState) (size int, leavesIfFull bool) {
 	limit, isThrottled := s.Gate(true).Limit()
@@ -181,10 +181,10 @@ func (s *server) batchSizeLocked(c *classState) (size int, leavesIfFull bool) {
 	return s.batches.size, true
 }
 
-// isBackloggedLocked reports whether a batch of a class has waited for longer than any pause, and so for a connection.
+// isBackloggedLocked reports whether a batch of a class has waited for longer than any gap, and so for a connection.
 func (s *server) isBackloggedLocked(now time.Time, c class) bool {
 	waiting := s.batches.byClass[c].waiting
-	return len(waiting) > 0 && now.Sub(waiting[0].queuedAt) > s.spacingLocked(c)+maxOverduePause
+	return len(waiting) > 0 && now.Sub(waiting[0].queuedAt) > s.spacingLocked(c)+maxOverdueGap
 }
 
 // pauseGatesLocked keeps new work from joining a backlog. A backlog of commands whose callers have left would never clear,

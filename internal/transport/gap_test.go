@@ -1,0 +1,31 @@
+package transport
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+)
+
+func TestGapBeforeABatch(t *testing.T) {
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		state gapState
+		want  time.Duration
+	}{
+		"few are in flight":               {gapState{spaced: 3, spacing: ms}, 0},
+		"more are spread":                 {gapState{spaced: 4, spacing: ms}, ms},
+		"few with TLS":                    {gapState{spaced: 1, spacing: ms, hasTLS: true}, 0},
+		"more with TLS":                   {gapState{spaced: 2, spacing: ms, hasTLS: true}, ms},
+		"the last of a round trip":        {gapState{spaced: 7, spacing: ms, silence: time.Second}, ms},
+		"the replies are overdue":         {gapState{spaced: 8, spacing: ms, silence: 10 * ms}, 20 * ms},
+		"the server stalls":               {gapState{spaced: 8, spacing: ms, silence: 100 * ms}, 50 * ms},
+		"the server hangs":                {gapState{spaced: 8, spacing: ms, silence: time.Minute}, 100 * ms},
+		"the server is far away":          {gapState{spaced: 8, spacing: 200 * ms, silence: time.Minute}, 200 * ms},
+		"a full batch gains nothing":      {gapState{spaced: 15, spacing: ms, isFull: true}, 0},
+		"but needs no further connection": {gapState{spaced: 16, spacing: ms, isFull: true}, 20 * ms},
+		"the client is closed":            {gapState{spaced: 100, spacing: ms, isClosed: true}, 0},
+	} {
+		assert.Equal(t, c.want, c.state.gap(), name)
+	}
+}
