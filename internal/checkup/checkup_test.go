@@ -7,11 +7,12 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast/internal/info"
 	"github.com/holdfast-go/holdfast/internal/keys"
 )
 
 func TestVersion(t *testing.T) {
-	for info, want := range map[string]Status{
+	for reply, want := range map[string]Status{
 		"redis_version:5.0.14":                         Failed,
 		"redis_version:6.0.20":                         Failed,
 		"redis_version:6.2.0":                          OK,
@@ -19,7 +20,7 @@ func TestVersion(t *testing.T) {
 		"redis_version:4.0.0\r\nkvrocks_version:2.8.0": OK,
 		"": Skipped,
 	} {
-		require.Equal(t, want, server{info: parseInfo(info)}.checkVersion().Status, info)
+		require.Equal(t, want, server{info: info.Parse(reply)}.checkVersion().Status, reply)
 	}
 }
 

@@ -18,7 +18,7 @@ func (c checkup) checkPersistence(ctx context.Context, node redis.UniversalClien
 		return advised(Persistence, "INFO is denied, so "+c.infoRisks, "grant +info")
 	}
 	check := c.checkAppendOnlyFile(ctx, node, srv)
-	if srv.infoErr == nil && (srv.info["run_id"] == "" || srv.info["run_id"] == "0") {
+	if srv.infoErr == nil && srv.info.RunID() == "" {
 		check.addNote("INFO has no run_id, so the client can't notice a restart", "keep a server that has lost data offline for one lease")
 	}
 	return check

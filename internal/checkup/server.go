@@ -11,13 +11,14 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/eviction"
+	"github.com/holdfast-go/holdfast/internal/info"
 	"github.com/holdfast-go/holdfast/internal/timeouts"
 	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 // server is what a server says about itself.
 type server struct {
-	info     map[string]string // the fields of INFO
+	info     info.Fields // the fields of INFO
 	eviction eviction.Status
 	infoErr  error           // why info is empty
 	hello    transport.Hello // if INFO doesn't tell the mode or suggests a lone node
@@ -28,7 +29,7 @@ func (c checkup) describe(ctx context.Context, node redis.UniversalClient) serve
 	text, err := query(ctx, c, func(ctx context.Context) (string, error) {
 		return transport.Send(ctx, node, func(to redis.Cmdable) *redis.StringCmd { return to.Info(ctx) }).Result()
 	})
-	srv := server{info: parseInfo(text), eviction: eviction.Parse(text), infoErr: err}
+	srv := server{info: info.Parse(text), eviction: eviction.Parse(text), infoErr: err}
 	seemsLoneNode := srv.mode() == "cluster" && !c.svc.Runner.IsCluster
 	if srv.mode() == "" || seemsLoneNode { // every ACL user may send HELLO
 		srv.hello, _ = query(ctx, c, func(ctx context.Context) (transport.Hello, error) {
@@ -37,15 +38,6 @@ func (c checkup) describe(ctx context.Context, node redis.UniversalClient) serve
 		})
 	}
 	return srv
-}
-
-func parseInfo(text string) map[string]string {
-	fields := make(map[string]string)
-	for line := range strings.Lines(text) {
-		name, value, _ := strings.Cut(strings.TrimSpace(line), ":")
-		fields[name] = value
-	}
-	return fields
 }
 
 // mode returns "standalone", "cluster" or "sentinel", or "" if it is unknown.

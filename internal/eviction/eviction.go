@@ -1,10 +1,7 @@
 // Package eviction reads from INFO whether a server may evict keys, and whether it has.
 package eviction
 
-import (
-	"strconv"
-	"strings"
-)
+import "github.com/holdfast-go/holdfast/internal/info"
 
 // Status is what INFO says about eviction. The zero value is that of a server that doesn't tell.
 type Status struct {
@@ -20,25 +17,11 @@ type Status struct {
 }
 
 // Parse parses a reply to INFO that has the sections memory and stats, and optionally server.
-func Parse(info string) (s Status) {
-	hasLimit := true
-	for line := range strings.Lines(info) {
-		switch name, value, _ := strings.Cut(strings.TrimSpace(line), ":"); name {
-		case "maxmemory_policy":
-			s.Policy = value
-		case "maxmemory":
-			hasLimit = value != "0"
-		case "evicted_keys":
-			if count, err := strconv.ParseInt(value, 10, 64); err == nil { // a server that doesn't tell is trusted
-				s.Evicted, s.HasCount = count, true
-			}
-		case "run_id":
-			if value != "0" { // the placeholder of ElastiCache Serverless
-				s.RunID = value
-			}
-		}
-	}
-	s.MayEvict = hasLimit && s.Policy != "" && s.Policy != "noeviction"
+func Parse(reply string) Status {
+	fields := info.Parse(reply)
+	s := Status{Policy: fields["maxmemory_policy"], RunID: fields.RunID()}
+	s.Evicted, s.HasCount = fields.Int("evicted_keys") // a server that doesn't tell is trusted
+	s.MayEvict = fields["maxmemory"] != "0" && s.Policy != "" && s.Policy != "noeviction"
 	return s
 }
 

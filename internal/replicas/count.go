@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/info"
 )
 
 // A Count is what INFO replication has said.
@@ -50,23 +52,16 @@ const (
 )
 
 // ParseCount parses a reply to INFO replication. It returns false if that says nothing about replicas.
-func ParseCount(info string) (c Count, ok bool) {
-	for line := range strings.Lines(info) {
-		switch name, value, _ := strings.Cut(strings.TrimSpace(line), ":"); {
-		case name == "role":
-			c.IsPrimary, c.IsActiveReplica = value == "master", value == "active-replica"
-		case name == "connected_slaves":
-			c.Listed, _ = strconv.Atoi(value) // 0 at worst makes a new client wait
-			ok = true
-		case name == "master_replid":
-			c.History = value
-		case name == "master_replid2":
-			c.FormerHistory = value
-		case name == "master_repl_offset":
-			c.Offset, _ = strconv.ParseInt(value, 10, 64) // a server without offsets has no ForkOffset either
-		case name == "second_repl_offset":
-			c.ForkOffset, _ = strconv.ParseInt(value, 10, 64) // with 0, no retired primary returns early
-		case strings.HasPrefix(name, "slave") && strings.HasPrefix(value, "ip="):
+func ParseCount(reply string) (c Count, ok bool) {
+	fields := info.Parse(reply)
+	c.IsPrimary, c.IsActiveReplica = fields["role"] == "master", fields["role"] == "active-replica"
+	c.History, c.FormerHistory = fields["master_replid"], fields["master_replid2"]
+	c.Offset, _ = fields.Int("master_repl_offset")     // a server without offsets has no ForkOffset either
+	c.ForkOffset, _ = fields.Int("second_repl_offset") // with 0, no retired primary returns early
+	listed, ok := fields["connected_slaves"]
+	c.Listed, _ = strconv.Atoi(listed) // 0 at worst makes a new client wait
+	for name, value := range fields {
+		if strings.HasPrefix(name, "slave") && strings.HasPrefix(value, "ip=") {
 			c.addReplica(value)
 		}
 	}

@@ -1,9 +1,9 @@
 package restarts
 
 import (
-	"strconv"
-	"strings"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/info"
 )
 
 // youth is the uptime from which a server with another run ID is no restart.
@@ -20,19 +20,11 @@ type Answer struct {
 const uptimeError = time.Second
 
 // ParseAnswer parses a reply to INFO server. It returns false if that has no run ID. A server without an uptime isn't young.
-func ParseAnswer(info string) (a Answer, ok bool) {
-	a.Uptime = youth
-	for line := range strings.Lines(info) {
-		switch name, value, _ := strings.Cut(strings.TrimSpace(line), ":"); name {
-		case "run_id":
-			a.RunID = value
-		case "uptime_in_seconds":
-			if seconds, err := strconv.ParseInt(value, 10, 32); err == nil {
-				a.Uptime = time.Duration(seconds) * time.Second
-			}
-		case "io_threads_active":
-			a.HasIOThreads = value == "1"
-		}
+func ParseAnswer(reply string) (a Answer, ok bool) {
+	fields := info.Parse(reply)
+	a = Answer{RunID: fields.RunID(), Uptime: youth, HasIOThreads: fields["io_threads_active"] == "1"}
+	if seconds, ok := fields.Int("uptime_in_seconds"); ok && seconds == int64(int32(seconds)) {
+		a.Uptime = time.Duration(seconds) * time.Second
 	}
-	return a, a.RunID != "" && a.RunID != "0" // ElastiCache Serverless always reports 0
+	return a, a.RunID != ""
 }
