@@ -119,10 +119,6 @@ func Ensure[T any](ctx context.Context, c *Client, name string,
 	return value, err
 }
 
-func init() {
-	core.ServicesOf = func(client any) *core.Services { return client.(*Client).services }
-}
-
 // Result is what [Client.Idempotent] returns.
 type Result struct {
 	// Value is what the function returned, in this call or an earlier one.
@@ -181,7 +177,6 @@ func (c *Client) Idempotent(ctx context.Context, name string, keep time.Duration
 		return Result{}, err
 	}
 	c.services.Setup.CheckUnit(core.KeepTime, keep)
-	l := c.locks().PlainLock(name)
-	out, err := result.Do(ctx, l, &c.results, lease.Round(keep), fn, hold.CallSiteAt(1), opts)
+	out, err := result.Do(ctx, c, c.locks().PlainLock(name), result.Request{Func: fn, Keep: keep, Site: hold.CallSiteAt(1), Options: opts})
 	return Result(out), err
 }

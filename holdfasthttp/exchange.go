@@ -12,8 +12,10 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/core"
+	"github.com/holdfast-go/holdfast/internal/hold"
 	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/result"
+	"github.com/holdfast-go/holdfast/rlock"
 )
 
 // exchange is one request with a key, and its response.
@@ -125,16 +127,17 @@ func (x *exchange) serve(ctx context.Context) {
 // runUnder returns the response that is stored under name. If there is none, it locks the name, and runs the handler
 // unless check fails.
 func (x *exchange) runUnder(ctx context.Context, name string, check func(context.Context) error) (response, error) {
-	ctx = result.WithLabel(ctx, name, x.resourceTag+"-"+x.payloadTag)
+	call := result.Request{Keep: x.cfg.Keep, Site: hold.CallSiteAt(0), Label: x.resourceTag + "-" + x.payloadTag}
 	if !x.mayRepeat {
-		ctx = result.WithMarker(ctx, name, x.markerFor(name))
+		call.Marker = x.markerFor(name)
 	}
-	res, err := x.client.Idempotent(ctx, name, x.cfg.Keep, func(ctx context.Context) ([]byte, error) {
+	call.Func = func(ctx context.Context) ([]byte, error) {
 		if err := check(ctx); err != nil {
 			return nil, err
 		}
 		return x.record(ctx)
-	})
+	}
+	res, err := result.Do(ctx, x.client, rlock.Factory{Services: core.ServicesOf(x.client)}.PlainLock(name), call)
 	if err != nil || !res.Replayed {
 		return response{}, err
 	}

@@ -163,5 +163,14 @@ func ErrNilContext(op, name string) error {
 	return errs.Invalid("%s %s: the context is nil: pass context.Background()", op, errs.Quote(name))
 }
 
-// ServicesOf returns the services of a *holdfast.Client. Package holdfast sets it, so that the packages above it need no public method.
-var ServicesOf func(client any) *Services
+// Carrier lets the packages above holdfast.Client reach its services. Client embeds Carrier under an unexported alias, and so gains
+// no public field or method.
+type Carrier struct{ svc *Services }
+
+// Carry returns a Carrier of s.
+func Carry(s *Services) Carrier { return Carrier{s} }
+
+func (c Carrier) carried() *Services { return c.svc }
+
+// ServicesOf returns the services of a *holdfast.Client.
+func ServicesOf(client interface{ carried() *Services }) *Services { return client.carried() }

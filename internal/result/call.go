@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/lease"
 	"github.com/holdfast-go/holdfast/internal/lock"
 	"github.com/holdfast-go/holdfast/internal/owner"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -23,10 +24,9 @@ type Outcome struct {
 
 const ownLockNote = "the caller itself holds the lock of that name, or is inside Idempotent with that name; give Idempotent a name of its own"
 
-// Shared is what the calls of one client share. The zero value is ready to use.
+// Shared is what the calls of one client share. holdfast.Client embeds it, so it must have no exported field or method.
 type Shared struct {
-	// IgnoresEviction is set by WithoutEvictionCheck.
-	IgnoresEviction bool
+	ignoresEviction bool
 
 	watches   Watches
 	evictions evictions
@@ -36,12 +36,26 @@ type Shared struct {
 	pendingBytes atomic.Int64
 }
 
-// Do returns the stored result of the operation that l guards. If there is none, it calls fn under l and stores its
-// result for the duration keep. Client.Idempotent documents blocking, cancellation and the errors.
-func Do(ctx context.Context, l *lock.Lock, shared *Shared, keep time.Duration,
-	fn func(context.Context) ([]byte, error), site hold.CallSite, opts []hold.Option,
-) (Outcome, error) {
-	options, err := hold.ParseOptions(opts)
+// NewShared returns the state of a new client. ignoresEviction is set by WithoutEvictionCheck.
+func NewShared(ignoresEviction bool) *Shared { return &Shared{ignoresEviction: ignoresEviction} }
+
+func (s *Shared) shared() *Shared { return s }
+
+// Request is what a caller of Do asks for.
+type Request struct {
+	Func    func(context.Context) ([]byte, error)
+	Keep    time.Duration
+	Site    hold.CallSite
+	Options []hold.Option
+	// Label is part of the call's holder ID, so it lasts exactly as long as the lock. It must not contain ':' or '+'.
+	Label  string
+	Marker *Marker // may be nil
+}
+
+// Do returns the stored result of the operation that l guards. If there is none, it calls r.Func under l and stores its result.
+// client is a *holdfast.Client, whose method Idempotent documents blocking, cancellation and the errors.
+func Do(ctx context.Context, client interface{ shared() *Shared }, l *lock.Lock, r Request) (Outcome, error) {
+	options, err := hold.ParseOptions(r.Options)
 	if value, found, err := loadInTime(ctx, l, options.Wait); found || err != nil {
 		if errors.Is(err, errs.ErrUnavailable) || errors.Is(err, errs.ErrDenied) || errors.Is(err, context.DeadlineExceeded) {
 			// The call won't reach its lock, which would report it. Otherwise no metric would show an outage.
@@ -49,22 +63,23 @@ func Do(ctx context.Context, l *lock.Lock, shared *Shared, keep time.Duration,
 		}
 		return Outcome{Value: value, Replayed: found}, err
 	}
-	c := &call{Shared: shared, caller: ctx, lock: l, fn: fn, keep: keep, isOwnLock: l.Encloses(owner.ScopeOf(ctx))}
-	ctx = WithOwner(ctx, l.Name())
-	if l.Encloses(owner.ScopeOf(ctx)) { // re-entering would run fn twice
+	r.Keep = lease.Round(r.Keep)
+	c := &call{Shared: client.shared(), Request: r, caller: ctx, lock: l, isOwnLock: l.Encloses(owner.ScopeOf(ctx))}
+	ctx = owner.WithInner(ctx, owner.NewLabeled(r.Label)) // callers that share an explicit owner must exclude each other
+	if l.Encloses(owner.ScopeOf(ctx)) {                   // re-entering would run fn twice
 		return Outcome{}, &errs.NotAcquiredError{Name: l.Name(), Remaining: -1, Note: ownLockNote}
 	}
 	if err != nil {
 		return Outcome{}, err
 	}
-	if !shared.IgnoresEviction {
-		c.reading = shared.evictions.read(l.Object())
+	if !c.ignoresEviction {
+		c.reading = c.evictions.read(l.Object())
 	}
-	opts = append(slices.Clip(opts), hold.Continues) // the call had its turn with its first read
+	c.Options = append(slices.Clip(r.Options), hold.Continues) // the call had its turn with its first read
 	if options.Waits(false) {
-		return c.awaitAndRun(ctx, site, opts)
+		return c.awaitAndRun(ctx)
 	}
-	c.hold, err = c.tryLock(ctx, site, opts)
+	c.hold, err = c.tryLock(ctx)
 	if err != nil {
 		return Outcome{}, err
 	}
@@ -94,10 +109,9 @@ func loadInTime(ctx context.Context, l *lock.Lock, wait time.Duration) (value []
 // call is a call of Do that has found no result.
 type call struct {
 	*Shared
+	Request
 	caller  context.Context // that of Do
 	lock    *lock.Lock
-	fn      func(context.Context) ([]byte, error)
-	keep    time.Duration
 	hold    hold.Impl // set once the lock is acquired
 	reading *reading  // of its server's evictions; nil if they are ignored
 	// isOwnLock means that the caller's explicit owner has the lock. Another goroutine of that owner may release it.
@@ -110,8 +124,8 @@ type call struct {
 	isRetrying bool
 }
 
-func (c *call) tryLock(ctx context.Context, site hold.CallSite, opts []hold.Option) (hold.Impl, error) {
-	h, err := c.lock.TryLock(ctx, site, opts...)
+func (c *call) tryLock(ctx context.Context) (hold.Impl, error) {
+	h, err := c.lock.TryLock(ctx, c.Site, c.Options...)
 	if c.isOwnLock {
 		err = errs.WithNote(err, ownLockNote)
 	}
@@ -119,12 +133,12 @@ func (c *call) tryLock(ctx context.Context, site hold.CallSite, opts []hold.Opti
 }
 
 // awaitAndRun blocks until another call has stored the result, or until this one has the lock and has run.
-func (c *call) awaitAndRun(ctx context.Context, site hold.CallSite, opts []hold.Option) (Outcome, error) {
+func (c *call) awaitAndRun(ctx context.Context) (Outcome, error) {
 	lockCtx, cancel := context.WithCancel(ctx)
 	defer cancel() // not earlier: the context of fn derives from it
 	watch, leave := c.watches.Join(c.lock.Object(), c.lock.Channel())
 	stop := watch.AfterStored(cancel)
-	h, err := c.tryLock(lockCtx, site, opts)
+	h, err := c.tryLock(lockCtx)
 	isStored := !stop()
 	leave()
 	switch {

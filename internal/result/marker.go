@@ -24,31 +24,22 @@ var ErrNoResult = errors.New("the handler returned without a response")
 
 var errPanicked = errors.New("the handler panicked")
 
-// markerKey is the context key of the Marker for a name.
-type markerKey string
-
-// WithMarker returns a context in which a call of Idempotent with the given name uses m.
-func WithMarker(ctx context.Context, name string, m *Marker) context.Context {
-	return context.WithValue(ctx, markerKey(name), m)
-}
-
 // storedMarker is the marker of one call.
 type storedMarker struct {
-	*Marker
 	value string
 	// isUncertain means that a copy of its write may still be on its way, or that the write has run despite an error.
 	isUncertain bool
 }
 
 // mark is Load for the holder of the lock, and stores a marker if there is no result.
-func (c *call) mark(ctx context.Context, m *Marker) (value []byte, found bool, err error) {
-	marker, err := m.New()
+func (c *call) mark(ctx context.Context) (value []byte, found bool, err error) {
+	marker, err := c.Marker.New()
 	if err != nil {
 		return nil, false, err
 	}
 	obj := c.lock.Object()
-	c.marker = &storedMarker{Marker: m, value: string(marker)}
-	mark := script.NewCall(markScript, scriptKeys(obj), c.hold.Owner(), c.marker.value, c.keep.Milliseconds())
+	c.marker = &storedMarker{value: string(marker)}
+	mark := script.NewCall(markScript, scriptKeys(obj), c.hold.Owner(), c.marker.value, c.Keep.Milliseconds())
 	mark.OutlastsPause = true
 	reply, err := obj.ReadScript(c.hold.Context(), "mark", time.Now().Add(obj.Svc.CommandTimeout),
 		mark.Replicated(func(val any) bool { return val != int64(0) }))
@@ -76,7 +67,7 @@ func (c *call) removeMarker(ctx context.Context) {
 	if err := c.unmark(ctx); err != nil || c.marker.isUncertain {
 		c.removeMarkerInBackground(ctx, err)
 		if c.isRetrying && isRefusal(err) { // the retries may take all of keep
-			c.marker.OnLeft(err)
+			c.Marker.OnLeft(err)
 		}
 	}
 }
@@ -107,7 +98,7 @@ func (c *call) removeMarkerInBackground(ctx context.Context, failure error) {
 	}
 	c.inBackground(failure, work, func(err error) {
 		if err != nil {
-			c.marker.OnLeft(err)
+			c.Marker.OnLeft(err)
 		}
 	})
 }

@@ -45,19 +45,3 @@ func Peek(ctx context.Context, svc *core.Services, name string) (Status, error) 
 	}
 	return status, err
 }
-
-// labelKey is the context key of the label for a name.
-type labelKey string
-
-// WithLabel returns a context in which a call of Idempotent with the given name has a label. The label is part of the
-// call's holder ID, so it lasts exactly as long as the lock. It must not contain ':' or '+'.
-func WithLabel(ctx context.Context, name, label string) context.Context {
-	return context.WithValue(ctx, labelKey(name), label)
-}
-
-// WithOwner returns a context with a new owner for a call with the given name, so that callers that share an explicit
-// owner exclude each other.
-func WithOwner(ctx context.Context, name string) context.Context {
-	label, _ := ctx.Value(labelKey(name)).(string)
-	return owner.WithInner(ctx, owner.NewLabeled(label))
-}

@@ -36,7 +36,7 @@ func (c *call) inBackground(first error, work func() error, finish func(error)) 
 // commands are queued, so many such retries could otherwise delay it without a bound.
 func (c *call) retry(err error, mayGoOn func(error) bool, attempt func() error) error {
 	svc, start := c.lock.Object().Svc, time.Now()
-	end, shutdown := start.Add(c.keep), svc.Waits.Stopped // nil once Shutdown or Close has begun
+	end, shutdown := start.Add(c.Keep), svc.Waits.Stopped // nil once Shutdown or Close has begun
 	for err != nil && mayGoOn(err) && time.Now().Before(end) {
 		delay := storeBackoff
 		if shutdown != nil {

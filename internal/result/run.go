@@ -28,7 +28,7 @@ func (c *call) run(ctx context.Context) (_ Outcome, err error) {
 	}
 	value, err := c.callFn()
 	if errors.Is(err, ErrNoResult) && c.marker != nil {
-		c.marker.OnLeft(err)
+		c.Marker.OnLeft(err)
 		return Outcome{}, err
 	}
 	if err != nil {
@@ -52,8 +52,8 @@ func (c *call) prepare(ctx context.Context) (earlier *Outcome, err error) {
 	unstored := c.pendingResult() // its write may arrive just after the read, and it is then no longer pending
 	var value []byte
 	var found bool
-	if m, ok := ctx.Value(markerKey(c.lock.Name())).(*Marker); ok && refusal == nil && unstored == nil {
-		value, found, err = c.mark(ctx, m)
+	if c.Marker != nil && refusal == nil && unstored == nil {
+		value, found, err = c.mark(ctx)
 	} else {
 		value, found, err = Load(c.hold.Context(), c.lock.Object(), c.hold.Owner())
 	}
@@ -83,10 +83,10 @@ func (c *call) callFn() ([]byte, error) {
 	hasReturned := false
 	defer func() {
 		if !hasReturned && c.marker != nil {
-			c.marker.OnLeft(errPanicked)
+			c.Marker.OnLeft(errPanicked)
 		}
 	}()
-	value, err := c.fn(c.hold.Context())
+	value, err := c.Func(c.hold.Context())
 	hasReturned = true
 	return value, err
 }
@@ -105,7 +105,7 @@ func (c *call) storeOwn(ctx context.Context, value []byte) (Outcome, error) {
 	case c.marker == nil && isRefusal(err):
 		return Outcome{Value: value}, err
 	case c.isRetrying && isRefusal(err): // the retries may take all of keep
-		c.marker.OnLeft(err)
+		c.Marker.OnLeft(err)
 	}
 	return Outcome{Value: value}, nil // an error would invite a retry of work that has succeeded
 }

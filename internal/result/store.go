@@ -41,7 +41,7 @@ func (c *call) store(ctx context.Context, p *pending) (other *Outcome, err error
 	if c.marker != nil {
 		marker = c.marker.value
 	}
-	call := script.NewCall(storeScript, scriptKeys(obj), value, c.keep.Milliseconds(), marker)
+	call := script.NewCall(storeScript, scriptKeys(obj), value, c.Keep.Milliseconds(), marker)
 	reply := obj.Svc.Send(ctx, call.Replicated(func(any) bool { return true }))
 	if reply.MaybeRan || reply.PartiallyRan || reply.Resent || reply.Int() == codeStored {
 		p.maybeStored.Store(true)
@@ -84,7 +84,7 @@ func (c *call) storeInBackground(ctx context.Context, p *pending, first error) {
 	c.inBackground(first, func() error { return c.retryStore(ctx, p, first) }, func(err error) {
 		c.pending.CompareAndDelete(c.lock.Object().RedisKey(), p)
 		if err != nil && c.marker != nil {
-			c.marker.OnLeft(err)
+			c.Marker.OnLeft(err)
 		} else if err != nil {
 			c.logUnstored(first, err)
 		}
