@@ -124,20 +124,22 @@ func TestRetiredPrimaryGrantsNothingForThirtySeconds(t *testing.T) {
 			b.history = "first"
 			return &Batch{SentAt: b.now, RepliedAt: b.now, Count: b.countOf()}
 		}
+		admissionOfOld := func() Admission {
+			admission, _ := b.observe(*old()).Admit()
+			return admission
+		}
 		if knowsOldFirst {
 			b.observe(*old())
 		}
 		b.sees(&Count{AskedAt: b.now, RepliedAt: b.now, IsPrimary: true, History: "second", FormerHistory: "first"})
 		for range 30 {
-			b.observe(*old())
-			require.Equal(t, Retired, b.Admit(old()))
+			require.Equal(t, Retired, admissionOfOld())
 			require.False(t, b.IsIdle(b.now))
 			require.True(t, b.Plan(b.now).Counts)
 			require.True(t, b.Plan(b.now).Counts, "so does the next batch")
 			b.pass(time.Second)
 		}
-		b.observe(*old())
-		require.Equal(t, Admitted, b.Admit(old()))
+		require.Equal(t, Admitted, admissionOfOld())
 	}
 }
 
