@@ -15,7 +15,7 @@ const (
 // checkPersistence reports what a server loses when it restarts or its machine crashes.
 func (c checkup) checkPersistence(ctx context.Context, node redis.UniversalClient, srv server) Check {
 	if c.infoRisks != "" && transport.LacksPermission(srv.infoErr, "info") {
-		return advised(Persistence, "INFO is denied, so "+c.infoRisks, "grant +info")
+		return advised(Persistence, "INFO is denied, so "+c.infoRisks, "grant +info, after any -@dangerous")
 	}
 	check := c.checkAppendOnlyFile(ctx, node, srv)
 	if srv.infoErr == nil && srv.info.RunID() == "" {

@@ -88,7 +88,6 @@ func (s *Services) Drain(ctx context.Context, site hold.CallSite) error {
 	running := s.firstRunning()
 	failed = errors.Join(failed, d.finish())
 	left := remainderOf(registries)
-	isIdle = isIdle && left.Permits == 0 // a permit is no request in flight
 	if hadEnded && left.Locks+left.Permits > 0 {
 		s.WarnAboutCode(site, "holdfast: Shutdown can't release the holds, because its context had already ended: "+
 			"pass a fresh one, such as context.Background(), when the work has finished", "locks", left.Locks, "permits", left.Permits, "asked", site)
@@ -105,6 +104,8 @@ func (s *Services) Drain(ctx context.Context, site hold.CallSite) error {
 			errs.ErrUncertain, errs.Quote(running)))
 	case isIdle && s.hasUnstoredResult.Load():
 		return errors.Join(failed, fmt.Errorf("%w: the outcome of an idempotent call may not be stored; the log has its name", errs.ErrUncertain))
+	case isIdle && failed == nil && left.Permits > 0: // their release was waiting for a function when ctx ended
+		return fmt.Errorf("%w: %d permits are left to expire", errs.ErrUncertain, left.Permits)
 	case isIdle:
 		return failed
 	case failed != nil && s.requestsInFlight() <= left.Locks: // failed names these locks
@@ -154,7 +155,8 @@ func (s *Services) requestsInFlight() int {
 }
 
 // waitIdleWhileMoving is WaitIdle with the command timeout, which restarts while Redis keeps replying to queued commands.
-// It doesn't restart for a function that still has its hold, because no reply will end that function.
+// It doesn't restart while any function still has its hold. No reply will end that function, so other traffic would delay Shutdown
+// without a bound.
 func (s *Services) waitIdleWhileMoving(ctx context.Context) bool {
 	for start := time.Now(); !s.WaitIdle(ctx, s.CommandTimeout); start = time.Now() {
 		if ctx.Err() != nil || !s.Runner.MovedAt("").After(start) || s.hasHoldingFunction() {

@@ -34,10 +34,7 @@ const (
 	NoScripts Service = iota
 	Served            // one has run
 	Unserved
-	Starting // none has run, because the server loads its data or waits for its cluster
 )
-
-func (s Service) hasFailed() bool { return s == Unserved || s == Starting }
 
 // A Batch is all that one batch of commands has shown.
 type Batch struct {

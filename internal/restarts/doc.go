@@ -8,7 +8,8 @@
 // # Terms
 //
 //   - A question is INFO server. A full question has INFO replication too.
-//   - A server is young if its uptime is below 30 s, or if it refuses scripts because it loads its data or its cluster is down.
+//   - A server is young if its uptime is below 30 s, or if it has refused a command in the last 30 s because it was loading its
+//     data or its cluster was down.
 //   - A candidate is a run ID that is new, young, and has yet to be seen a second time.
 //
 // # What a restart is

@@ -70,8 +70,9 @@ type Rule struct {
 	churnUntil time.Time
 	churnLeft  int // for how many more batches an unforeseen change is the second
 	candidate  string
-	serving    string // the latest run ID that has answered beside a script that has run
-	changes    int    // new run IDs in a row
+	serving    string    // the latest run ID that has answered beside a script that has run
+	youngUntil time.Time // see OnStarting
+	changes    int       // new run IDs in a row
 
 	hangUps         int
 	backoff         time.Duration
@@ -97,7 +98,7 @@ func (p *pause) advance(b *Batch) {
 	case !b.RepliedAt.Before(p.awaitsUntil), b.SentAt.Before(p.foundAt):
 	case b.Service == Served:
 		p.awaitsUntil, p.endsAt = time.Time{}, b.RepliedAt.Add(Pause)
-	case b.Service.hasFailed():
+	case b.Service == Unserved:
 		p.awaitsUntil = b.RepliedAt.Add(youth)
 	}
 }
@@ -112,6 +113,14 @@ func (r *Rule) IsPaused(now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return now.Before(r.pause.endsAt)
+}
+
+// OnStarting records that the server has refused a command because it loads its data or waits for its cluster. Earlier holders
+// can't check their holds then, so the server's youth begins only now.
+func (r *Rule) OnStarting(now time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.youngUntil = now.Add(youth)
 }
 
 // Plan returns the question of a batch of grants that is sent now.
@@ -162,7 +171,7 @@ func (r *Rule) Observe(b *Batch) (next Next) {
 		}
 	case NoResponse:
 	}
-	if b.Service == Served && r.lastService.hasFailed() && r.hangUps > 0 { // those may have been an outage, which has ended
+	if b.Service == Served && r.lastService == Unserved && r.hangUps > 0 { // those may have been an outage, which has ended
 		r.askAt = b.RepliedAt
 	}
 	r.lastService = cmp.Or(b.Service, r.lastService)
@@ -200,7 +209,7 @@ func (r *Rule) hideLocked(now time.Time, backoff time.Duration) {
 // onAnswerLocked reports whether the answer of b proves its server to be a known one, and whether it has only now become so in
 // the place of another.
 func (r *Rule) onAnswerLocked(b *Batch) (isProven, isSuccessor bool) {
-	id, isYoung := b.Answer.RunID, b.Answer.Uptime < youth || b.Service == Starting
+	id, isYoung := b.Answer.RunID, b.Answer.Uptime < youth || b.SentAt.Before(r.youngUntil)
 	if b.Service == Served {
 		r.serving = id
 	}

@@ -253,7 +253,8 @@ func TestParseAnswer(t *testing.T) {
 func TestServerThatStillLoadsIsYoung(t *testing.T) {
 	b := newBench(t)
 	b.becomes("second", youth+10*time.Second)
-	b.service = Starting
+	b.service = Unserved
+	b.OnStarting(b.now)
 	b.grants()
 	b.pass(time.Second)
 	b.grants()

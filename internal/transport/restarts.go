@@ -81,7 +81,10 @@ func questionCommand(ctx context.Context) *redis.StringCmd {
 // The batch is still in flight, so the question can use its connection.
 func (t *Transport) coverGrants(ctx context.Context, s *server, b *batch) {
 	c := &b.cover
-	seen := restarts.Batch{SentAt: b.sentAt, Question: c.question, Pools: c.poolsAfter(s, b.route.opens), Service: b.service()}
+	seen := restarts.Batch{SentAt: b.sentAt, Question: c.question, Pools: c.poolsAfter(s, b.route.opens), Service: restarts.Unserved}
+	if b.hasRun() {
+		seen.Service = restarts.Served
+	}
 	var count *replicas.Count
 	if b.replication != nil {
 		count = b.replication.seen.Count
@@ -97,16 +100,15 @@ func (t *Transport) coverGrants(ctx context.Context, s *server, b *batch) {
 	}
 }
 
-// service returns what has become of the batch's scripts.
-func (b *batch) service() restarts.Service {
-	isStarting := func(cmd redis.Cmder) bool { return hasReplyPrefix(cmd.Err(), "LOADING", "CLUSTERDOWN") }
-	switch {
-	case b.hasRun():
-		return restarts.Served
-	case slices.ContainsFunc(b.cmds, isStarting):
-		return restarts.Starting
+// noteStarting tells the rule if the server has refused a command of b because it is starting. A call may read before it locks, so
+// that concerns every batch.
+func (s *server) noteStarting(b *batch) {
+	isStarting := func(cmd redis.Cmder) bool {
+		return cmd.Err() != nil && hasReplyPrefix(cmd.Err(), "LOADING", "CLUSTERDOWN")
 	}
-	return restarts.Unserved
+	if slices.ContainsFunc(b.cmds, isStarting) {
+		s.restarts.OnStarting(time.Now())
+	}
 }
 
 // responseOf interprets the outcome of a question. Beside a script that has run, any error reply is a refusal.

@@ -29,6 +29,7 @@ func (t *Transport) write(ctx context.Context, s *server, b *batch) {
 		b.cover.plan(s, b.route.opens)
 		defer t.coverGrants(ctx, s, b)
 	}
+	defer s.noteStarting(b) // it runs before coverGrants
 	hasAppendix := b.cover.question != restarts.NoQuestion || b.key != "" && s.node != nil && s.MayWait()
 	isReplicated, rdb := b.class == replicated || hasAppendix, t.clientFor(s, b)
 	if b.route.isSingle && !isReplicated {

@@ -116,15 +116,20 @@ func TestWithoutRestartPauseNoCallFailsAndHoldersStillCheck(t *testing.T) {
 }
 
 func TestRivalPausesAfterALongLoad(t *testing.T) {
-	play(t, func(s scene) {
-		proxy, rival := s.ConnectVia()
+	playEach(t, 1, map[string]func(context.Context, *holdfast.Client) error{
+		"it locks at once": func(ctx context.Context, c *holdfast.Client) error { return c.Lock("n").Do(ctx, nothing) },
+		"it reads first": func(ctx context.Context, c *holdfast.Client) error {
+			return bubble.ErrOf(c.Idempotent(ctx, "n", time.Hour, func(context.Context) ([]byte, error) { return nil, nil }))
+		},
+	}, func(s scene, enter func(context.Context, *holdfast.Client) error) {
+		proxy, rival := s.ConnectVia(holdfast.WithoutReplicas())
 		require.NoError(s, rival.Lock("before").Do(s.Ctx, nothing))
 		s.Servers[0].Restart()
 		proxy.Cut()
 		loading := proxy.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.Refusal("LOADING Redis is loading the dataset in memory")})
 		time.Sleep(35 * time.Second)
-		entered := asyncErr(func() error { return rival.Lock("n").Do(s.Ctx, nothing) })
-		time.Sleep(5 * time.Second)
+		entered := asyncErr(func() error { return enter(s.Ctx, rival) })
+		time.Sleep(time.Second)
 		loading.Remove()
 		loaded := time.Now()
 		require.NoError(s, (<-entered).Err)
