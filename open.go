@@ -4,6 +4,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/dial"
+	"github.com/holdfast-go/holdfast/internal/restarts"
 	"github.com/holdfast-go/holdfast/internal/timeouts"
 )
 
@@ -61,7 +62,11 @@ func Open(url string, opts ...Option) (*Client, error) {
 	if err := set.checkReplicas(); err != nil {
 		return nil, err
 	}
-	rdb, err := dial.NewClient(url, dial.Defaults{DialTimeout: set.svc.CommandTimeout, Timeouts: set.timeouts, Name: set.label, Private: true, Sentinels: sentinels})
+	defaults := dial.Defaults{DialTimeout: set.svc.CommandTimeout, Timeouts: set.timeouts, Name: set.label, Private: true, Sentinels: sentinels}
+	if set.restarts == restarts.KeepsGranting {
+		defaults.Redials = dial.RestartRedials
+	}
+	rdb, err := dial.NewClient(url, defaults)
 	if err != nil {
 		return nil, err
 	}

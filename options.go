@@ -176,8 +176,8 @@ func WithoutEvictionCheck() Option {
 // Holders still notice the restart and check their holds. If Redis has lost a lock, two holders then overlap for about a second. So
 // use the option for a server with appendfsync always, for locks that only save work, and in tests that restart a server.
 //
-// Once as many dials have failed as its pool has connections, go-redis stops dialing for a second. So a busy client can still miss
-// short deadlines. To prevent that in a restart of under 0.4 s, add dialer_retries=5 to the URL.
+// With the option, a client from [Open] repeats a refused dial for half a second. After a longer downtime, go-redis may take a
+// second more to reconnect. With [New], leave DialerRetries at the default of go-redis for the same effect.
 //
 // [restarts]: https://github.com/holdfast-go/holdfast/blob/main/docs/reliability.md#restarts
 func WithoutRestartPause() Option {

@@ -10,9 +10,11 @@ import (
 	"net"
 	"os"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/timeouts"
 	"github.com/holdfast-go/holdfast/internal/transport"
 )
@@ -29,7 +31,14 @@ type dialer struct {
 	finished      finishedByAddr
 	checksIdle    bool // see checked_unix.go
 	timeouts      timeouts.Set
+	redials       int // see Defaults
 }
+
+const (
+	// RestartRedials is the value of Defaults.Redials that outlasts a restart of half a second.
+	RestartRedials = 10
+	redialDelay    = 50 * time.Millisecond
+)
 
 func newDialer(u *URL) (*dialer, error) {
 	d := &dialer{slowHandshake: slowHandshakeOf(u)}
@@ -71,6 +80,9 @@ func hostOf(addr string) string {
 func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	transport.ReportAddr(ctx, addr)
 	conn, err := d.connect(ctx, network, addr)
+	for i := 0; i < d.redials && errors.Is(err, syscall.ECONNREFUSED) && task.Sleep(redialDelay, ctx.Done()); i++ {
+		conn, err = d.connect(ctx, network, addr)
+	}
 	if socket, ok := conn.(transport.Socket); ok && d.timeouts.Stall > 0 {
 		transport.ReportDial(ctx, socket)
 	}

@@ -17,6 +17,8 @@ const (
 	// earlyShare is the part of a long sleep by which it ends early. That covers the drift of clocks, and restores a
 	// record that Redis has lost while there is still time.
 	earlyShare = 100
+	// leastEarly leaves time to reconnect over a slow link.
+	leastEarly = 2 * time.Second
 	// keptAfter is how long a record outlasts the second-next due time.
 	keptAfter = 7 * 24 * time.Hour
 	// longestBlindWait is how long a process may wait for the lock, and still assume that a missing record was missing all the
@@ -152,7 +154,7 @@ func (p *process) delay(s *state) time.Duration {
 	}
 	d := wakeAt.Sub(s.now())
 	if d > 10*time.Second {
-		d -= d / earlyShare
+		d -= max(d/earlyShare, leastEarly)
 	}
 	return min(d, longestSleep)
 }

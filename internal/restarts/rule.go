@@ -108,11 +108,11 @@ func New(log *slog.Logger, lineage *Lineage, policy Policy) *Rule {
 	return &Rule{log: log, lineage: lineage, policy: policy}
 }
 
-// IsPaused reports whether the pause after a restart has begun, and not ended.
+// IsPaused reports whether a new hold would be paused now.
 func (r *Rule) IsPaused(now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return now.Before(r.pause.endsAt)
+	return r.pause.isOn(now)
 }
 
 // OnStarting records that the server has refused a command because it loads its data or waits for its cluster. Earlier holders

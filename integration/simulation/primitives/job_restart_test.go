@@ -25,7 +25,7 @@ func (f *jobFleet) requireLateRun(due time.Duration) run {
 	f.Helper()
 	r := <-f.runs
 	require.Equal(f, due, r.due.Sub(f.begin))
-	require.WithinRange(f, r.at, r.due.Add(restartPause-time.Second), r.due.Add(restartPause))
+	require.WithinRange(f, r.at, r.due, r.due.Add(restartPause))
 	return r
 }
 
@@ -44,6 +44,17 @@ func TestJobRunsLateIfTheRestartPauseOutlastsItsDueTime(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestJobIsRestoredInTimeOverASlowLink(t *testing.T) {
+	playJobs(t, func(f *jobFleet) {
+		p := f.start(minutely, succeed)
+		f.requireRun(time.Minute, time.Minute)
+		f.sleepUntil(100 * time.Second)
+		f.Link(p.Client).SetRoundTrip(300 * time.Millisecond)
+		f.restartEmpty(p)
+		require.Equal(f, 2*time.Minute, (<-f.runs).due.Sub(f.begin))
+	})
 }
 
 func TestRestoredDueTimeIsNotOneThatHasSucceeded(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
@@ -85,15 +86,33 @@ func TestEnsureNamesThePauseAtItsDeadline(t *testing.T) {
 	})
 }
 
+// replacesIdleConns has go-redis replace a connection without an error, as it does with a real socket that the server has closed.
+func replacesIdleConns(o *redis.Options) { o.ConnMaxIdleTime = 4 * time.Second }
+
+func TestFirstWaitAfterARestartIsUnavailableBehindAPausedGrant(t *testing.T) {
+	playEach(t, 1, exclusiveHolds, func(s scene, acquire exclusiveCall) {
+		first, second := s.client("first"), s.Client(s.Dial(0, 80*time.Millisecond, replacesIdleConns))
+		require.NoError(s, acquire(s.Ctx, first, "before:1"))
+		require.ErrorIs(s, acquire(s.Ctx, second, "before:1", holdfast.Wait(0)), holdfast.ErrNotAcquired)
+		time.Sleep(20 * time.Second)
+		s.restart(0, keepAll, first)
+		paused := asyncErr(func() error { return acquire(s.Ctx, first, "n") })
+		time.Sleep(settle)
+		require.ErrorIs(s, acquire(s.Ctx, second, "n", holdfast.Wait(100*time.Millisecond)), holdfast.ErrUnavailable)
+		require.NoError(s, (<-paused).Err)
+	})
+}
+
 func TestBusyReplyBeginsThePause(t *testing.T) {
 	t.Parallel()
 	for kind, acquire := range exclusiveHolds {
 		for _, later := range []time.Duration{restartPause, time.Minute} {
 			playAs(t, kind+"/"+later.String(), func(s scene) {
-				holder, c := s.client("holder"), s.client("app")
+				holder, c := s.client("holder"), s.Client(s.Dial(0, bubble.RoundTrip, replacesIdleConns))
 				require.NoError(s, acquire(s.Ctx, holder, "n"))
 				require.ErrorIs(s, acquire(s.Ctx, c, "n", holdfast.Wait(0)), holdfast.ErrNotAcquired)
-				s.restart(0, keepAll, holder, c)
+				time.Sleep(20 * time.Second)
+				s.restart(0, keepAll, holder)
 				time.Sleep(5 * time.Second)
 				require.ErrorIs(s, acquire(s.Ctx, c, "n", holdfast.Wait(0)), holdfast.ErrNotAcquired)
 				time.Sleep(later)
