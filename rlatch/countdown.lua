@@ -11,11 +11,8 @@
 -- Repeat   see record.lua
 function operations.countdown(_, channel)
   local n = count()
-  if not n then
-    return 0
-  end
   if type(n) ~= 'number' then
-    return n
+    return n or 0 -- an error, or no latch
   end
   if n > 1 then
     redis.call('DECR', latch)

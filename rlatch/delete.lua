@@ -10,11 +10,8 @@
 -- Repeat   see record.lua
 function operations.delete(_, channel)
   local n = count()
-  if not n then
-    return 0
-  end
   if type(n) ~= 'number' then
-    return n
+    return n or 0 -- an error, or no latch
   end
   return open(channel, '1') and 1 or 2
 end

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
@@ -112,9 +113,7 @@ func (s *schemeCheck) probeDelay(addr string) time.Duration {
 
 // repliesWithoutTLS waits for delay, and then reports whether addr replies to a plain PING before ctx ends.
 func repliesWithoutTLS(ctx context.Context, addr string, delay time.Duration) bool {
-	select {
-	case <-time.After(delay):
-	case <-ctx.Done():
+	if !task.Sleep(delay, ctx.Done()) {
 		return false
 	}
 	conn, err := connectPlain(ctx, "tcp", addr)

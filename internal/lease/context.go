@@ -151,13 +151,7 @@ func expiryAt(t time.Time) expiry { return expiry{t, t.Round(0)} }
 func (e expiry) passed(now time.Time) bool { return !now.Before(e.monotonic) || !now.Before(e.wall) }
 
 func (e expiry) min(other expiry) expiry {
-	if other.monotonic.Before(e.monotonic) {
-		e.monotonic = other.monotonic
-	}
-	if other.wall.Before(e.wall) {
-		e.wall = other.wall
-	}
-	return e
+	return expiry{task.Earlier(e.monotonic, other.monotonic), task.Earlier(e.wall, other.wall)}
 }
 
 // EndedByHold reports whether ctx ended because a hold or permit from which it derives was released or lost, or its client

@@ -31,10 +31,8 @@ func (l *Lock) EnclosingID(scope *owner.Scope) uint64 {
 	if scope.ID() == (owner.ID{}) {
 		return 0
 	}
-	e := l.ref()
-	defer e.unref()
-	e.lock()
-	defer e.unlock()
+	e := l.lockEntry()
+	defer e.unlockAndUnref()
 	if g := e.liveEnclosingLocked(scope); g != nil {
 		return g.seq
 	}

@@ -19,10 +19,8 @@ func (l *Lock) Holder(ctx context.Context) (string, error) {
 
 // IsQueuedBehind reports whether this client waits for the lock behind another client. It sends nothing.
 func (l *Lock) IsQueuedBehind() bool {
-	e := l.ref()
-	defer e.unref()
-	e.lock()
-	defer e.unlock()
+	e := l.lockEntry()
+	defer e.unlockAndUnref()
 	line := e.lineLocked(lineExclusive)
 	return line != nil && line.contender.IsBehind()
 }

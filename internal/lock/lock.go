@@ -39,6 +39,13 @@ func (l *Lock) Object() *object.Object { return l.obj }
 // ref returns the lock's entry. The caller must call unref.
 func (l *Lock) ref() *entry { return l.table.ref(l.entryKey(), l.Name()) }
 
+// lockEntry is ref, and locks the entry. The caller must call unlockAndUnref.
+func (l *Lock) lockEntry() *entry {
+	e := l.ref()
+	e.lock()
+	return e
+}
+
 func (l *Lock) entryKey() entryKey { return entryKey{l.obj.RedisKey(), l.kind.Layout} }
 
 // Lock blocks until it has acquired the lock, unless opts limit the wait. site is the user's line, unless

@@ -91,10 +91,8 @@ const maxOverlookedScan = 16
 
 // acquiredWith returns a live grant that was acquired within scope, or else a recent one that matches, or nil.
 func (l *Lock) acquiredWith(scope *owner.Scope, mode Mode, matches scopeMatch) *grant {
-	e := l.ref()
-	defer e.unref()
-	e.lock()
-	defer e.unlock()
+	e := l.lockEntry()
+	defer e.unlockAndUnref()
 	if g := e.latestWithinLocked(scope, mode); g != nil {
 		return g
 	}

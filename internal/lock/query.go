@@ -31,10 +31,8 @@ func isUnanswered(err error) bool { return err != nil && !errors.Is(err, errs.Er
 // isLockedLocally reports whether the live holds of this client put the lock in the mode of l. As in Redis, a writer
 // that also reads leaves it in write mode.
 func (l *Lock) isLockedLocally() bool {
-	e := l.ref()
-	defer e.unref()
-	e.lock()
-	defer e.unlock()
+	e := l.lockEntry()
+	defer e.unlockAndUnref()
 	e.expireLocked(time.Now())
 	live := e.grants.live
 	return live[l.kind.Mode] > 0 && (l.kind.Mode == Write || live[Write] == 0)
@@ -87,10 +85,8 @@ type localHolds struct {
 }
 
 func (l *Lock) localHolds(scope *owner.Scope) localHolds {
-	e := l.ref()
-	defer e.unref()
-	e.lock()
-	defer e.unlock()
+	e := l.lockEntry()
+	defer e.unlockAndUnref()
 	e.expireLocked(time.Now())
 	return localHolds{e.holdCountLocked(scope, l.kind.Mode), e.claim.holderID, e.grants.live[Write] > 0 || e.claim.synced[Write] != 0}
 }
@@ -124,10 +120,8 @@ func (l *Lock) Channel() string { return l.kind.Channel(l.obj.RedisKey()) }
 
 // HeldLocally reports whether this client has a hold of this kind in the given role, and isn't closing. It sends nothing.
 func (l *Lock) HeldLocally(role hold.Role) bool {
-	e := l.ref()
-	defer e.unref()
-	e.lock()
-	defer e.unlock()
+	e := l.lockEntry()
+	defer e.unlockAndUnref()
 	e.expireLocked(time.Now())
 	return !e.isClosing() && slices.ContainsFunc(e.grants.list(), func(g *grant) bool { return g.kind == l.kind && g.role == role })
 }

@@ -2,7 +2,6 @@ package lock
 
 import (
 	"embed"
-	"strings"
 
 	"github.com/holdfast-go/holdfast/internal/script"
 )
@@ -15,6 +14,6 @@ var HolderIDScript = script.Read(lua, "lib_holder_id.lua")
 
 // LoadForHolder is script.Load for a script that checks whether ARGV[1] holds the plain lock KEYS[1]. It replies 0
 // instead of failing if a key of another type has replaced that lock.
-func LoadForHolder(files embed.FS, name string, libs ...string) *script.Script {
-	return script.New(name, script.Read(lua, "replaced.lua")+strings.Join(libs, "")+script.Read(files, name))
+func LoadForHolder(files embed.FS, name string) *script.Script {
+	return script.New(name, script.Read(lua, "replaced.lua")+script.Read(files, name))
 }

@@ -76,10 +76,8 @@ func (e *entry) describeWaiterLocked(w *waiter) report.LocalItem {
 
 // LastError returns why the latest command for the lock got no reply, or nil.
 func (l *Lock) LastError() error {
-	e := l.ref()
-	defer e.unref()
-	e.lock()
-	defer e.unlock()
+	e := l.lockEntry()
+	defer e.unlockAndUnref()
 	if e.active == nil {
 		return nil
 	}

@@ -77,6 +77,11 @@ func (e *entry) unref() {
 	}
 }
 
+func (e *entry) unlockAndUnref() {
+	defer e.unref()
+	e.unlock()
+}
+
 // snapshot returns the current entries.
 func (t *table) snapshot() []*entry {
 	t.mu.Lock()

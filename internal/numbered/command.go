@@ -219,9 +219,7 @@ func (c *command) keepRecord() {
 		keep = max(keep, c.queue.client.recordTTL)
 	}
 	c.queue.seq, c.queue.retryAt = c.seq, time.Time{}
-	if until := time.Now().Add(keep); until.After(c.queue.keepUntil) {
-		c.queue.keepUntil = until
-	}
+	c.queue.keepUntil = task.Later(c.queue.keepUntil, time.Now().Add(keep))
 }
 
 // wanted reports whether any operation still needs the command's outcome.

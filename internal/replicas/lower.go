@@ -3,6 +3,8 @@ package replicas
 import (
 	"slices"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/task"
 )
 
 // A Verdict is what the witnesses say about the time since a shortfall.
@@ -81,12 +83,8 @@ func (r *Rule) onTimeoutLocked(acks int, sentAt, repliedAt time.Time) {
 func (r *Rule) onShortfallLocked(s shortfall) {
 	d := &r.doubt
 	r.state = Doubting
-	if s.began.After(d.latest) {
-		d.latest = s.began
-	}
-	if s.ended.After(d.seenAt) {
-		d.seenAt = s.ended
-	}
+	d.latest = task.Later(d.latest, s.began)
+	d.seenAt = task.Later(d.seenAt, s.ended)
 	d.hasRecovered = false
 	if n := len(d.shortfalls); n == 0 || s.acks < d.shortfalls[n-1].acks {
 		d.shortfalls = append(d.shortfalls, s)

@@ -100,7 +100,7 @@ func discardPools(node redis.UniversalClient) {
 }
 
 // discard closes the idle connections of the pool that process uses. It counts them before each command, which would
-// otherwise dial a server that may be unresponsive.
+// otherwise dial a server that may be unresponsive. The hooks of go-redis see a failed PING for each.
 func discard(idle func() uint32, process func(context.Context, redis.Cmder) error) {
 	for left := idle(); left > 0 && idle() > 0; left-- {
 		ctx, cancel := context.WithTimeout(context.Background(), discardTimeout)

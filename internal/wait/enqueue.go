@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/errs"
 	"github.com/holdfast-go/holdfast/internal/sched"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/task"
 	"github.com/holdfast-go/holdfast/internal/throttle"
 )
 
@@ -61,9 +62,7 @@ func (l *Loop) Enqueue(ctx context.Context, r Request) (Grant, error) {
 	case !l.block(ctx, w, time.After(r.Wait)):
 		l.awaitLastAttempt(ctx, w, start, l.timeOut(w))
 	}
-	select {
-	case <-w.done:
-	default:
+	if !task.IsClosed(w.done) {
 		l.leave(w, l.CheckCanceled(ctx, r.Name))
 	}
 	return w.grant, w.err
