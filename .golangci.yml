@@ -113,9 +113,9 @@ linters:
             - ${config-path}/watchdog/**
           allow:
             - $gostd
-            - github.com/holdfast-go/holdfast/internal/errs
-            - github.com/holdfast-go/holdfast/internal/lease
-            - github.com/holdfast-go/holdfast/internal/task
+            - github.com/holdfast-go/holdfast/internal/base/errs
+            - github.com/holdfast-go/holdfast/internal/engine/lease
+            - github.com/holdfast-go/holdfast/internal/base/task
             - github.com/holdfast-go/holdfast/watchdog
             - github.com/stretchr/testify
             - go.uber.org/goleak
@@ -188,8 +188,8 @@ linters:
             - ${config-path}/cmd/**
             - "!$test"
           allow:
-            - github.com/holdfast-go/holdfast/internal/pace$
-            - github.com/holdfast-go/holdfast/internal/slip$
+            - github.com/holdfast-go/holdfast/internal/conn/pace$
+            - github.com/holdfast-go/holdfast/internal/base/slip$
           deny:
             - {pkg: github.com/holdfast-go/holdfast/internal/, desc: the command uses the public API}
 

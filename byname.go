@@ -5,10 +5,10 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/holdfast-go/holdfast/internal/byname"
-	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
-	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/engine/hold"
+	"github.com/holdfast-go/holdfast/internal/engine/owner"
+	"github.com/holdfast-go/holdfast/internal/feature/byname"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 

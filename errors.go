@@ -1,6 +1,6 @@
 package holdfast
 
-import "github.com/holdfast-go/holdfast/internal/errs"
+import "github.com/holdfast-go/holdfast/internal/base/errs"
 
 // ErrNotAcquired means that a lock is busy, that too few permits are free or their number isn't set, that a limiter or
 // quota has no room, or that a latch isn't open. It never means that Redis failed. See [NotAcquiredError] for the

@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	"github.com/holdfast-go/holdfast/inspect"
-	"github.com/holdfast-go/holdfast/internal/lock"
-	"github.com/holdfast-go/holdfast/internal/report"
+	"github.com/holdfast-go/holdfast/internal/engine/lock"
+	"github.com/holdfast-go/holdfast/internal/engine/report"
 )
 
 // Results of [Client.Inspect], [Client.Locks] and [Client.Watch].

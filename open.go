@@ -3,9 +3,9 @@ package holdfast
 import (
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast-go/holdfast/internal/dial"
-	"github.com/holdfast-go/holdfast/internal/restarts"
-	"github.com/holdfast-go/holdfast/internal/timeouts"
+	"github.com/holdfast-go/holdfast/internal/conn/dial"
+	"github.com/holdfast-go/holdfast/internal/conn/restarts"
+	"github.com/holdfast-go/holdfast/internal/conn/timeouts"
 )
 
 // Open returns a Client with its own go-redis client, which [Client.Close] closes. It doesn't wait for Redis. The URL

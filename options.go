@@ -10,15 +10,15 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/holdfast-go/holdfast/internal/core"
-	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/lease"
-	"github.com/holdfast-go/holdfast/internal/restarts"
-	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/internal/slip"
-	"github.com/holdfast-go/holdfast/internal/throttle"
-	"github.com/holdfast-go/holdfast/internal/timeouts"
-	"github.com/holdfast-go/holdfast/internal/transport"
+	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/base/slip"
+	"github.com/holdfast-go/holdfast/internal/conn/restarts"
+	"github.com/holdfast-go/holdfast/internal/conn/script"
+	"github.com/holdfast-go/holdfast/internal/conn/throttle"
+	"github.com/holdfast-go/holdfast/internal/conn/timeouts"
+	"github.com/holdfast-go/holdfast/internal/conn/transport"
+	"github.com/holdfast-go/holdfast/internal/engine/core"
+	"github.com/holdfast-go/holdfast/internal/engine/lease"
 )
 
 // Option configures a Client. [New] and [Open] return [ErrInvalid] if an option is invalid.

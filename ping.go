@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/checkup"
-	"github.com/holdfast-go/holdfast/internal/core"
-	"github.com/holdfast-go/holdfast/internal/dial"
-	"github.com/holdfast-go/holdfast/internal/restarts"
-	"github.com/holdfast-go/holdfast/internal/slip"
+	"github.com/holdfast-go/holdfast/internal/base/slip"
+	"github.com/holdfast-go/holdfast/internal/conn/dial"
+	"github.com/holdfast-go/holdfast/internal/conn/restarts"
+	"github.com/holdfast-go/holdfast/internal/engine/core"
+	"github.com/holdfast-go/holdfast/internal/feature/checkup"
 )
 
 // checker is a *checkup.Checker, without the go-redis types behind it.

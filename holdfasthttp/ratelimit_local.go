@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/ceiling"
+	"github.com/holdfast-go/holdfast/internal/base/ceiling"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast/internal/ceiling"
+	"github.com/holdfast-go/holdfast/internal/base/ceiling"
 )
 
 // admitted returns how many of three requests are admitted under a ceiling of one per period.

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/base/task"
 )
 
 // silenceSteps is the number of steps in which a timeout is measured. It exceeds the number of times that goroutines

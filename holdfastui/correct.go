@@ -5,7 +5,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/inspect"
-	"github.com/holdfast-go/holdfast/internal/report"
+	"github.com/holdfast-go/holdfast/internal/engine/report"
 )
 
 // locks is what was read from the keys themselves, by the abbreviated key as reports have it. A report can be a few seconds

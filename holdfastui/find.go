@@ -7,8 +7,8 @@ import (
 	"regexp"
 
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/report"
+	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/engine/report"
 )
 
 // abbreviation matches a long name in the abbreviated form of the reports. Its capture group is the beginning of the

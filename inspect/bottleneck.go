@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/base/errs"
 )
 
 // Bottleneck is a lock or another primitive that calls are waiting for. It includes the calls that wait indirectly, for

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/base/errs"
 )
 
 // Kind is the kind of a primitive, as far as its keys reveal it.

@@ -12,7 +12,7 @@
 -- KEYS[10]  grants    sorted set: grant in that window -> its time in ms
 -- KEYS[11]  opened    string: when a latch with this name was last opened
 -- KEYS[12]  clients   sorted set: the queue of clients, by ticket ID; '*' is not a client.
---                     The keys of a limit's queue derive from it; see store.lua in internal/sched
+--                     The keys of a limit's queue derive from it; see store.lua in internal/engine/sched
 -- KEYS[13]  tickets   hash: ticket ID -> integers and commas; the fourth is the ticket's expiry in ms
 -- KEYS[14]  changes   list: the last changes of an election's leader
 -- ARGV[1]   prefix    of the keys of read holds

@@ -3,7 +3,7 @@ package inspect
 import (
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/job"
+	"github.com/holdfast-go/holdfast/internal/feature/job"
 )
 
 // Job is the status of a job of schedule.Run or holdfast.Client.RunJob. All its times are due times. A zero time means

@@ -3,8 +3,8 @@ package inspect
 import (
 	"context"
 
-	"github.com/holdfast-go/holdfast/internal/core"
-	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/conn/script"
+	"github.com/holdfast-go/holdfast/internal/engine/core"
 )
 
 // Progress tells how far an iteration of holdfast.Client.Locks has come, in SCAN commands.

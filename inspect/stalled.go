@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/report"
+	"github.com/holdfast-go/holdfast/internal/engine/report"
 )
 
 // StalledAfter is the usual argument of [Info.IsStalled]. It is also how long holds must last before they count toward a

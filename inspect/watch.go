@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/keys"
-	"github.com/holdfast-go/holdfast/internal/object"
-	"github.com/holdfast-go/holdfast/internal/sched"
-	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/base/keys"
+	"github.com/holdfast-go/holdfast/internal/conn/script"
+	"github.com/holdfast-go/holdfast/internal/engine/object"
+	"github.com/holdfast-go/holdfast/internal/engine/sched"
 )
 
 // watchEvery is the poll interval. Renewals, expiry and new waiters publish no notification.

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/repeat"
-	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/internal/transport"
+	"github.com/holdfast-go/holdfast/internal/base/repeat"
+	"github.com/holdfast-go/holdfast/internal/conn/script"
+	"github.com/holdfast-go/holdfast/internal/conn/transport"
 )
 
 // rejection is what an error reply to SUBSCRIBE means for the channels of that command.

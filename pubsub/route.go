@@ -7,7 +7,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast-go/holdfast/internal/transport"
+	"github.com/holdfast-go/holdfast/internal/conn/transport"
 )
 
 // route is the goroutine of the unrouted link. It moves each of that link's channels to the link that serves it.

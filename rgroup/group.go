@@ -4,8 +4,8 @@ import (
 	"context"
 	"sync"
 
-	"github.com/holdfast-go/holdfast/internal/core"
-	"github.com/holdfast-go/holdfast/internal/object"
+	"github.com/holdfast-go/holdfast/internal/engine/core"
+	"github.com/holdfast-go/holdfast/internal/engine/object"
 	"github.com/holdfast-go/holdfast/relection"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/base/errs"
 )
 
 // The limits keep the scripts that copy a list or a plan to a few milliseconds.

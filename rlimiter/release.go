@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 
-	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
-	"github.com/holdfast-go/holdfast/internal/numbered"
+	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/engine/hold"
+	"github.com/holdfast-go/holdfast/internal/engine/numbered"
 )
 
 // Release returns n permits by removing the oldest grants from the window, whichever client acquired

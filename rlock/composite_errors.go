@@ -5,8 +5,8 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/conn/script"
 )
 
 // errCanceled returns the error for a call whose context is done. last is the call's last error, or nil.

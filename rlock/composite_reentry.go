@@ -4,9 +4,9 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/lock"
-	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/engine/lock"
+	"github.com/holdfast-go/holdfast/internal/engine/owner"
 )
 
 // A re-entry with a fixed lease or a maximum hold time can be lost while the hold around it goes on. Its caller will still call

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"errors"
 
-	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
-	"github.com/holdfast-go/holdfast/internal/report"
+	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/engine/hold"
+	"github.com/holdfast-go/holdfast/internal/engine/report"
 )
 
 // reportWait lets the call of a multi lock be logged as a slow wait for m, until end is called. That wait counts from the start

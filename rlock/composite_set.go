@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/owner"
+	"github.com/holdfast-go/holdfast/internal/engine/owner"
 )
 
 // holdSet is the holds of one composite. A composite of read locks can have thousands, so they are indexed by scope and

@@ -1,6 +1,6 @@
 package rlock
 
-import "github.com/holdfast-go/holdfast/internal/core"
+import "github.com/holdfast-go/holdfast/internal/engine/core"
 
 // Factory creates and resumes the locks of one client.
 //

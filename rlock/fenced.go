@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/keys"
-	"github.com/holdfast-go/holdfast/internal/lock"
-	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/base/keys"
+	"github.com/holdfast-go/holdfast/internal/conn/script"
+	"github.com/holdfast-go/holdfast/internal/engine/lock"
 )
 
 // FencedLock is a reentrant lock whose holds have a fencing token, like Redisson's RFencedLock. [Hold.Token] is larger

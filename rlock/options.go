@@ -3,7 +3,7 @@ package rlock
 import (
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/engine/hold"
 )
 
 // LockOption configures a lock when it is created.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/base/task"
 )
 
 // A caller that waits at the gate has a place in the gate's queue, which a vote would give up. So it only checks from

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast/internal/hold"
+	"github.com/holdfast-go/holdfast/internal/engine/hold"
 )
 
 func TestQuorumQueuePassesOverNearDeadlines(t *testing.T) {

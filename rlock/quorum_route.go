@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/sched"
+	"github.com/holdfast-go/holdfast/internal/engine/sched"
 )
 
 // route decides how the callers of a quorumQueue ask for the lock. There are two kinds of round:

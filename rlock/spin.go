@@ -4,9 +4,9 @@ import (
 	"math"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/lock"
-	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/base/task"
+	"github.com/holdfast-go/holdfast/internal/engine/lock"
 )
 
 // SpinLock is a reentrant lock that polls instead of using pub/sub. It is compatible with Redisson's

@@ -1,9 +1,9 @@
 package rlock
 
 import (
-	"github.com/holdfast-go/holdfast/internal/core"
-	"github.com/holdfast-go/holdfast/internal/lock"
-	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/conn/script"
+	"github.com/holdfast-go/holdfast/internal/engine/core"
+	"github.com/holdfast-go/holdfast/internal/engine/lock"
 )
 
 // stringsKind describes a Lock whose name other libraries may hold as a string. See holdfast.WithStringLocks.
@@ -22,7 +22,7 @@ import (
 // client waits for such a lock.
 //
 // No other kind of lock changes. Idempotent, Ensure and RunJob use a plain lock, so they follow the option.
-// internal/result/peek.lua has its own check for a string, and package ensure has its own poll interval.
+// internal/feature/result/peek.lua has its own check for a string, and package ensure has its own poll interval.
 var stringsKind = func() *lock.Kind {
 	const primary, guard = "string_primary.lua", "string_holder.lua"
 	k := plainKindOf(plainScripts{

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/numbered"
+	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/engine/numbered"
 )
 
 // Grant is a call that [Quota.Acquire] has charged. It needs no release. Its methods are safe for concurrent use.

@@ -5,11 +5,11 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/errs"
-	"github.com/holdfast-go/holdfast/internal/hold"
-	"github.com/holdfast-go/holdfast/internal/numbered"
-	"github.com/holdfast-go/holdfast/internal/object"
-	"github.com/holdfast-go/holdfast/internal/wait"
+	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/engine/hold"
+	"github.com/holdfast-go/holdfast/internal/engine/numbered"
+	"github.com/holdfast-go/holdfast/internal/engine/object"
+	"github.com/holdfast-go/holdfast/internal/engine/wait"
 )
 
 // HandleKind is the kind that identifies a permit in a handle.

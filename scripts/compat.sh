@@ -209,8 +209,8 @@ json_fields() {
   local dir
   "./$1.command" --redis "redis://$addr" ls --all --json | grep -oE '"[a-zA-Z0-9_]+":|"kind":"[^"]*"' |
     sed -E 's/^"kind":"(.*)"$/\1 (kind in ls --json)/; s/^"(.*)":$/\1 (field in ls --json)/'
-  for dir in inspect cmd/holdfast internal/checkup; do
-    find "$(tree "$1")/$dir" -maxdepth 1 -name '*.go' ! -name '*_test.go' ! -name 'demo_*' -exec cat {} + | awk -v dir="$dir" '
+  for dir in "$(tree "$1")"/{inspect,cmd/holdfast} "$(find "$(tree "$1")/internal" -type d -name checkup)"; do
+    find "$dir" -maxdepth 1 -name '*.go' ! -name '*_test.go' ! -name 'demo_*' -exec cat {} + | awk -v dir="${dir##*/}" '
       /struct [{]$/ { owner = ($1 == "type") ? $2 : $1 }
       match($0, /json:"[a-zA-Z0-9_]+/) { print substr($0, RSTART + 6, RLENGTH - 6), "(JSON field of", owner, "in", dir ")" }'
   done

@@ -91,12 +91,12 @@ scripts_ok() {
 }
 
 # without_go_redis checks that go-redis stays behind script.Transport. Otherwise each package would take seconds longer to
-# compile; see internal/transport/doc.go.
+# compile; see internal/conn/transport/doc.go.
 without_go_redis() {
   local found
   found=$(go list -f '{{.ImportPath}}{{range .Deps}}{{if eq . "github.com/redis/go-redis/v9"}} depends on go-redis{{end}}{{end}}' \
     ./inspect ./watchdog ./r*/ ./internal/...) || return 1
-  ! grep -vE '/internal/(transport|dial|checkup|pace|testkit/[a-z/]*) ' <<<"$found" | grep ' depends on '
+  ! grep -vE '/internal/(conn/(transport|dial|pace)|feature/checkup|testkit/[a-z/]*) ' <<<"$found" | grep ' depends on '
 }
 
 # test_mains_ok checks that no TestMain can be inlined; see "Tests" in CONTRIBUTING.md.

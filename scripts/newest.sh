@@ -22,6 +22,6 @@ if [ "${1:-}" = --incidents ]; then
   exit
 fi
 go test -modfile "$tmp/go.mod" -race=false -count=1 -timeout 10m "$@" \
-  . ./inspect ./internal/dial ./internal/numbered ./internal/transport ./pubsub ./test/primitives
+  . ./inspect ./internal/conn/dial ./internal/engine/numbered ./internal/conn/transport ./pubsub ./test/primitives
 # Counting the runs of a command depends on how go-redis resends it, which only the simulation shows for a cluster client.
 GOWORK=$tmp/go.work go test -race=false -count=1 -timeout 10m "$@" ./integration/simulation/primitives

@@ -9,7 +9,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 tests='_test\.go$|^internal/testkit/(clienttest|locktest|permittest|scripttest)/|^integration/internal/scenario/'
 # All tests of the first group run in a bubble. The subject of the second is real time.
-exempt='^(integration/simulation|internal/lock|internal/wait|test/compat/testdata/fleet)/'
+exempt='^(integration/simulation|internal/engine/lock|internal/engine/wait|test/compat/testdata/fleet)/'
 exempt+='|^(integration/chaos|test/bench)/'
 timed='time\.(Sleep|Since|Until)([^A-Za-z]|$)|<-time\.NewTimer\(|time\.Now\(\)\.Sub\(|(^[[:space:]]*|[;{=] )<-time\.(After|Tick)\(|task\.Sleep\(|(require|assert)\.(Never|WithinDuration|WithinRange|Eventually)[A-Za-z]*\('
 

@@ -14,7 +14,7 @@ source scripts/goflags.sh
 redis8=$PWD/.cache/servers/redis-8.8.0/bin/redis-server
 valkey9=$PWD/.cache/servers/valkey-9.1.0/bin/valkey-server
 # The tests of replicas and failovers. They need Redis 8: the WAIT of Redis 7.0 covers more writes, and so hides faults.
-failover_packages="./integration/failovers ./test/primitives ./inspect ./internal/transport ./relection ./rquota"
+failover_packages="./integration/failovers ./test/primitives ./inspect ./internal/conn/transport ./relection ./rquota"
 # The command for long tests in fake time, which the race detector would make seven times slower.
 simulate=(go test -race=false -count=1 -timeout 30m)
 

@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/lease"
+	"github.com/holdfast-go/holdfast/internal/engine/lease"
 )
 
 const (

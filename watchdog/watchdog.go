@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/lease"
+	"github.com/holdfast-go/holdfast/internal/engine/lease"
 )
 
 // Tasks runs the goroutines of a watchdog, so that its user can wait for them to exit.

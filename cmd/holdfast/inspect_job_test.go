@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/inspect"
-	"github.com/holdfast-go/holdfast/internal/job"
+	"github.com/holdfast-go/holdfast/internal/feature/job"
 )
 
 func TestStatusOfAFreeJob(t *testing.T) {

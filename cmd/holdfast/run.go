@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/slip"
+	"github.com/holdfast-go/holdfast/internal/base/slip"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 

@@ -12,10 +12,10 @@ import (
 
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
 	"github.com/holdfast-go/holdfast/integration/internal/wire"
-	"github.com/holdfast-go/holdfast/internal/dial"
-	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/base/task"
+	"github.com/holdfast-go/holdfast/internal/conn/dial"
+	"github.com/holdfast-go/holdfast/internal/conn/timeouts"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
-	"github.com/holdfast-go/holdfast/internal/timeouts"
 	"github.com/holdfast-go/holdfast/pubsub"
 )
 

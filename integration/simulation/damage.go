@@ -12,7 +12,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/integration/internal/history"
 	"github.com/holdfast-go/holdfast/integration/simulation/link"
-	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/base/keys"
 )
 
 // queueKeys are the keys of a name's queue of clients.

@@ -46,6 +46,6 @@ func requireFits(t *testing.T, program string, args ...string) {
 	}
 	t.Logf("%d of %d runs outgrew the stack", len(crashes), runs)
 	if len(crashes) > runs/2 {
-		t.Fatalf("move a rare case out of one of these frames; see internal/transport/doc.go:\n%s", crashes[0])
+		t.Fatalf("move a rare case out of one of these frames; see internal/conn/transport/doc.go:\n%s", crashes[0])
 	}
 }

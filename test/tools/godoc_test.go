@@ -135,8 +135,10 @@ func load(t *testing.T, importPath string) *doc.Package {
 
 // internalImport returns the import path of the package that qualifies name in p, or "" if it isn't internal.
 func internalImport(p *doc.Package, name *ast.SelectorExpr) string {
-	if importPath := path.Join(module, "internal", types.ExprString(name.X)); slices.Contains(p.Imports, importPath) {
-		return importPath
+	for _, importPath := range p.Imports {
+		if strings.HasPrefix(importPath, module+"/internal/") && path.Base(importPath) == types.ExprString(name.X) {
+			return importPath
+		}
 	}
 	return ""
 }

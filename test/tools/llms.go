@@ -9,6 +9,7 @@ import (
 	"go/parser"
 	"go/printer"
 	"go/token"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -133,11 +134,11 @@ func (w *llmsWriter) aliased(spec *ast.TypeSpec) error {
 	if !ok || !spec.Assign.IsValid() {
 		return nil
 	}
-	dir := filepath.Join("internal", name.X.(*ast.Ident).Name)
-	if _, err := os.Stat(filepath.Join(w.root, dir)); err != nil {
-		return nil // listed with its own public package
+	dirs, err := fs.Glob(os.DirFS(w.root), "internal/*/"+name.X.(*ast.Ident).Name)
+	if len(dirs) == 0 {
+		return err // nil for a type that is listed with its own public package
 	}
-	p, err := w.load(dir)
+	p, err := w.load(dirs[0])
 	if err != nil {
 		return err
 	}

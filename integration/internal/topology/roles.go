@@ -12,7 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/base/keys"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/throttle"
+	"github.com/holdfast-go/holdfast/internal/conn/throttle"
 )
 
 var (

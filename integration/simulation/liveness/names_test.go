@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/throttle"
+	"github.com/holdfast-go/holdfast/internal/conn/throttle"
 )
 
 var streamsFlag = flag.Uint64("streams", 18, "how many workloads with many names to run")

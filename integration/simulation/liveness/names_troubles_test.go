@@ -7,7 +7,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/integration/simulation/link"
 	"github.com/holdfast-go/holdfast/integration/simulation/server"
-	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/base/task"
 )
 
 // troubleKind is a cause of slow replies that sending less doesn't cure.

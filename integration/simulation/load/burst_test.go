@@ -23,9 +23,9 @@ import (
 	"github.com/holdfast-go/holdfast/holdfasthttp"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 	"github.com/holdfast-go/holdfast/integration/simulation/server"
+	"github.com/holdfast-go/holdfast/internal/conn/throttle"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/load"
-	"github.com/holdfast-go/holdfast/internal/throttle"
 	"github.com/holdfast-go/holdfast/rlock"
 	"github.com/holdfast-go/holdfast/rquota"
 )

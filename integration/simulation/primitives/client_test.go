@@ -19,7 +19,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
-	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/scripttest"
 	"github.com/holdfast-go/holdfast/relection"
@@ -40,7 +40,7 @@ func TestUnlockNamesExpiredLease(t *testing.T) {
 // Users' tests share one client, and check each test for leaks. This test is serial because it lists all goroutines.
 func TestIdleClientHasNoGoroutines(t *testing.T) {
 	playSerially(t, func(s scene) {
-		const ofTheLibrary = `holdfast/(internal/[a-z]+|pubsub|watchdog)\.`
+		const ofTheLibrary = `holdfast/(internal/[a-z]+/[a-z]+|pubsub|watchdog)\.`
 		goroutines := func() string {
 			synctest.Wait()
 			var stacks strings.Builder

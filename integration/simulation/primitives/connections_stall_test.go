@@ -14,11 +14,11 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
-	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/base/task"
+	"github.com/holdfast-go/holdfast/internal/conn/script"
+	"github.com/holdfast-go/holdfast/internal/conn/timeouts"
+	"github.com/holdfast-go/holdfast/internal/conn/transport"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
-	"github.com/holdfast-go/holdfast/internal/timeouts"
-	"github.com/holdfast-go/holdfast/internal/transport"
 	"github.com/holdfast-go/holdfast/pubsub"
 )
 

@@ -28,7 +28,7 @@ func libraryGoroutines() (n int) {
 	buf := make([]byte, 16<<20)
 	stacks := strings.Split(string(buf[:runtime.Stack(buf, true)]), "\n\n") // the caller's is the first
 	own := regexp.MustCompile(`synctest bubble \d+\]`).FindString(stacks[0])
-	library := regexp.MustCompile(`holdfast/internal/(lock|script|task|sched)\.`)
+	library := regexp.MustCompile(`holdfast/internal/[a-z]+/(lock|script|task|sched)\.`)
 	for _, stack := range stacks {
 		if strings.Contains(stack, own) && library.MatchString(stack) {
 			n++

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	_ "github.com/holdfast-go/holdfast/internal/numbered" // has the script of CleanupCost
-	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/conn/script"
+	_ "github.com/holdfast-go/holdfast/internal/engine/numbered" // has the script of CleanupCost
 )
 
 // expiryStep is how often a server of finite speed ages its keys. miniredis visits every key for that, which would

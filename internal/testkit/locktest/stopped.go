@@ -9,7 +9,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/errs"
+	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 

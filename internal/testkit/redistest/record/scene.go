@@ -11,7 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/base/keys"
 )
 
 // latchPrefix is the prefix of the keys that Redisson uses to detect its own retries. Like ours, they are private

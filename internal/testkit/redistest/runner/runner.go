@@ -4,11 +4,11 @@ package runner
 import (
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/internal/task"
+	"github.com/holdfast-go/holdfast/internal/base/task"
+	"github.com/holdfast-go/holdfast/internal/conn/script"
+	"github.com/holdfast-go/holdfast/internal/conn/timeouts"
+	"github.com/holdfast-go/holdfast/internal/conn/transport"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
-	"github.com/holdfast-go/holdfast/internal/timeouts"
-	"github.com/holdfast-go/holdfast/internal/transport"
 )
 
 // New returns a runner for Once and Batch whose attempts time out only if they hang.

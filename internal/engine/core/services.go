@@ -1,0 +1,176 @@
+// Package core is what the primitives of one client share: its configuration and dependencies, renewal,
+// shutdown, logging and events.
+package core
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/base/keys"
+	"github.com/holdfast-go/holdfast/internal/base/repeat"
+	"github.com/holdfast-go/holdfast/internal/base/task"
+	"github.com/holdfast-go/holdfast/internal/conn/script"
+	"github.com/holdfast-go/holdfast/internal/engine/hold"
+	"github.com/holdfast-go/holdfast/internal/engine/numbered"
+	"github.com/holdfast-go/holdfast/internal/engine/report"
+	"github.com/holdfast-go/holdfast/internal/engine/sched"
+	"github.com/holdfast-go/holdfast/internal/engine/wait"
+	"github.com/holdfast-go/holdfast/watchdog"
+)
+
+// Services is the configuration and the dependencies that all primitives of one client share.
+type Services struct {
+	ClientID string
+	Runner   *script.Runner
+	Tasks    *task.Group
+	Waits    *wait.Loop
+	// Scheduler has what the tickets of this client share.
+	Scheduler *sched.Scheduler
+	Watchdog  *watchdog.Watchdog
+	// Checks runs the checks of fixed leases. See Check.
+	Checks *watchdog.Watchdog
+	// Numbered sends the operations that must run at most once.
+	Numbered *numbered.Client
+	// OwnsTransport means that only the client itself can close its go-redis client.
+	OwnsTransport bool
+	// Lease is the lease of auto-renewed holds.
+	Lease time.Duration
+	// FairTimeout is how long Redis keeps the ticket of a waiter that has no maximum wait.
+	FairTimeout time.Duration
+	// CommandTimeout is how long a call keeps retrying without a reply.
+	CommandTimeout time.Duration
+	// TokenTTL is how long the key of a fencing token outlives its lock; 0 means forever.
+	TokenTTL time.Duration
+	// StringLocks makes plain locks treat a string with a TTL as a busy lock.
+	StringLocks bool
+	// MapName maps a name to its key.
+	MapName func(string) string
+	Log     *slog.Logger
+	Setup   Setup
+	Repeats repeat.Limit
+	// Observe receives events. It is nil if there is no observer. Call it through Emit.
+	Observe func(hold.Event)
+	// Instruments are called only if there is an observer too.
+	Instruments []Instrumentation
+	// Reports publishes slow waits and long holds. It is nil if that is turned off.
+	Reports *report.Reporter
+	Permits report.HeldPermits
+
+	registries sync.Map   // kind -> Registry
+	events     task.Queue // events that no call of the user's caused
+	logs       logQueue
+
+	mu      sync.Mutex
+	pending int           // requests in flight that a shutdown must not cut off
+	idle    chan struct{} // closed when pending drops to 0; nil if nobody waits for that
+
+	functions functions
+
+	handles sync.Map // handle being resumed -> channel that is closed afterwards
+
+	failedReleases failedReleases
+
+	releaseFoundClosed atomic.Bool // see NoteReleaseError
+	hasUnstoredResult  atomic.Bool // see NoteUnstoredResult
+
+	restarts restartWatch
+
+	lastOverdueCheck atomic.Pointer[time.Time] // see StartCheck
+}
+
+// Key returns the Redis key of a name, or ErrInvalid if the name or the mapped key is invalid.
+func (s *Services) Key(name string) (string, error) {
+	if err := keys.Check(name); err != nil {
+		return "", err
+	}
+	key := s.MapName(name)
+	if err := keys.Check(key); err != nil {
+		return key, fmt.Errorf("%w; the client's prefix or name mapper has made it from %s", err, errs.Quote(name))
+	}
+	return key, nil
+}
+
+// ReportsKey returns the key of the reports. A name mapper may panic or exit its goroutine on a name that the
+// application doesn't use, so that is ErrInvalid too.
+func (s *Services) ReportsKey() (key string, err error) {
+	const remedy = "let it map that name, or use WithoutReports"
+	err = task.Isolate(func() (err error) {
+		defer func() {
+			if p := recover(); p != nil {
+				err = errs.Invalid("the name mapper panicked on %q: %v; %s", report.Name, p, remedy)
+			}
+		}()
+		key, err = s.Key(report.Name)
+		return err
+	})
+	if errors.Is(err, task.ErrGoexit) {
+		return "", errs.Invalid("the name mapper called runtime.Goexit on %q; %s", report.Name, remedy)
+	}
+	return key, err
+}
+
+// OnPublishDenied makes the client's waiters poll, and logs once that a script was not allowed to publish.
+func (s *Services) OnPublishDenied(key string) {
+	s.Scheduler.PublishRefused()
+	const message = "holdfast: PUBLISH is denied, so waiters fall back to polling; grant this user the lock's channels, or check that the server supports pub/sub"
+	if _, isDue := s.Repeats.Admit(message, "", repeat.Forever); isDue {
+		s.Log.WarnContext(repeat.Admitted(), message, "key", key)
+	}
+}
+
+// WarnQueueDenied logs that a script could not use the queue of clients.
+func (s *Services) WarnQueueDenied(key string) {
+	s.Log.WarnContext(repeat.Once(""), "holdfast: the queue of waiting clients is denied, so they race for each release; grant this user the permissions in docs/acl.md",
+		"key", sched.QueueKey(key))
+}
+
+// WarnUnreleased logs the error of a release that has no caller to return it to. It does nothing if err is nil.
+func (s *Services) WarnUnreleased(name string, err error) {
+	if err != nil {
+		s.Log.Warn("holdfast: a release is unconfirmed after a hook called runtime.Goexit", "name", name, "cause", err)
+	}
+}
+
+// Send runs a script, and retries until the command timeout. See script.Runner.Do.
+func (s *Services) Send(ctx context.Context, c script.Call) script.Reply {
+	return s.Runner.Do(ctx, time.Now().Add(s.CommandTimeout), c)
+}
+
+// Postpone is script.Runner.Postpone for the command timeout.
+func (s *Services) Postpone(key string, deadline time.Time, lastErr error) time.Time {
+	return s.Runner.Postpone(key, deadline, s.CommandTimeout, lastErr)
+}
+
+// Outlast is script.Runner.Outlast for the command timeout.
+func (s *Services) Outlast(key string, began time.Time) time.Time {
+	return s.Runner.Outlast(key, began, s.CommandTimeout)
+}
+
+// CanceledError returns the error of a call that was canceled before it got a reply. last is the error of
+// the last attempt, or nil.
+func (s *Services) CanceledError(ctx context.Context, op, name string, last error) error {
+	return fmt.Errorf("holdfast: %s %s: %w", op, errs.Quote(name), s.Runner.CanceledError(ctx, last))
+}
+
+// ErrNilContext returns the error of a call with a nil context.
+func ErrNilContext(op, name string) error {
+	return errs.Invalid("%s %s: the context is nil: pass context.Background()", op, errs.Quote(name))
+}
+
+// Carrier lets the packages above holdfast.Client reach its services. Client embeds Carrier under an unexported alias, and so gains
+// no public field or method.
+type Carrier struct{ svc *Services }
+
+// Carry returns a Carrier of s.
+func Carry(s *Services) Carrier { return Carrier{s} }
+
+func (c Carrier) carried() *Services { return c.svc }
+
+// ServicesOf returns the services of a *holdfast.Client.
+func ServicesOf(client interface{ carried() *Services }) *Services { return client.carried() }

@@ -1,0 +1,122 @@
+package wait
+
+import (
+	"iter"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/base/task"
+	"github.com/holdfast-go/holdfast/internal/engine/numbered"
+	"github.com/holdfast-go/holdfast/internal/engine/sched"
+)
+
+// blockedCost is the least Request.Cost that a blocked queue asks for. It asks for twice what it was last granted
+// if that is more, and for MaxCost once nothing is refused.
+const blockedCost = 16
+
+// ask is the requests of a queue in one command.
+type ask struct {
+	queue     *queue
+	attempts  []*Attempt
+	clients   sched.Request
+	status    *sched.Status // nil unless the queue of clients has replied
+	undecoded int           // attempts without a result; guarded by Loop.mu
+}
+
+// build chooses the requests, and returns at most limit operations: the attempts, and one for the queue of clients.
+func (a *ask) build(limit int) []numbered.Operation {
+	a.choose(limit - 1)
+	ops := make([]numbered.Operation, len(a.attempts), len(a.attempts)+1)
+	for i, at := range a.attempts {
+		at.Count = len(at.waiters)
+		at.Follows = i > 0 && a.queue.order == Strict
+		ops[i] = at.waiters[0].Acquirer.Acquire(at)
+		ops[i].Grants = true
+	}
+	if a.clients.Mode == "" {
+		return ops
+	}
+	if a.clients.Mode != sched.Take {
+		ops[0].RetriedWithin = min(a.queue.loop.Poll, a.clients.Expires())
+	}
+	return withClients(ops, &a.clients)
+}
+
+// choose sets the attempts, and how they use the queue of clients.
+func (a *ask) choose(limit int) {
+	q := a.queue
+	q.loop.mu.Lock()
+	defer q.loop.mu.Unlock()
+	q.state = inFlight
+	if q.yields || task.IsClosed(q.loop.Closed) {
+		q.yields = false
+		return
+	}
+	q.due = false
+	q.askedSeq = q.lastSeq
+	now := time.Now()
+	waitingLimit := limit
+	smallest, smallestPassed := q.line.Smallest()
+	if q.order == FirstFit && smallestPassed < smallest {
+		waitingLimit = (limit + 1) / 2
+	}
+	inTime := func(size int64) iter.Seq[*waiter] { return q.line.InTime(now, q.needLocked(), size) }
+	complete := a.addFittingLocked(inTime, sched.AnySize, smallest, waitingLimit)
+	if smallest, smallestPassed = q.line.Smallest(); complete {
+		a.addFittingLocked(q.line.PassedOver, sched.AnySize, smallestPassed, limit)
+	} else if q.order == FirstFit { // smaller requests can use permits that the waiting ones can't
+		a.addFittingLocked(q.line.PassedOver, smallest-1, smallestPassed, limit)
+	}
+	a.undecoded = len(a.attempts)
+	if len(a.attempts) > 0 {
+		a.clients = q.clientsRequestLocked(now)
+	}
+}
+
+// addFittingLocked adds the first waiters that upTo yields for a size, and reports whether that was all of them. If they
+// may be too large, it also adds the next ones that are not. smallest is the least size among them.
+func (a *ask) addFittingLocked(upTo func(size int64) iter.Seq[*waiter], size, smallest int64, limit int) (complete bool) {
+	q := a.queue
+	if smallest > size {
+		return true
+	}
+	if q.order == Strict || !q.last.isBlocked() {
+		return a.addLocked(upTo(size), limit)
+	}
+	if complete = a.addLocked(upTo(size), (len(a.attempts)+limit)/2); !complete {
+		a.addLocked(upTo(min(max(q.last.busy.Free, smallest), size)), limit)
+	}
+	return complete
+}
+
+// addLocked adds waiters until their cost is reached or the ask has limit attempts, and reports whether it added all.
+func (a *ask) addLocked(waiters iter.Seq[*waiter], limit int) (complete bool) {
+	budget := MaxCost
+	if last := &a.queue.last; last.isBlocked() {
+		budget = min(max(2*last.grantedCost, blockedCost), MaxCost)
+	}
+	var at *Attempt
+	for w := range waiters {
+		if w.askedIn == a {
+			continue
+		}
+		extends := at != nil && at.Class == w.Class
+		isFull := !extends && len(a.attempts) >= limit
+		if budget <= 0 || isFull {
+			return false
+		}
+		if !extends {
+			at = &Attempt{Class: w.Class}
+			a.attempts = append(a.attempts, at)
+		}
+		at.waiters = append(at.waiters, w)
+		w.askedIn = a
+		budget -= w.cost()
+	}
+	return true
+}
+
+func (w *waiter) cost() int { return max(w.Cost, 1) }
+
+// needLocked returns how much time a waiter must have left for a grant to be of use to it. A plain semaphore and a
+// limiter see no holds. Too long a guess wastes no permits, because they go to another waiter or to one that is passed over.
+func (q *queue) needLocked() time.Duration { return q.holdTime.Need(q.sender.RoundTrip()) }
