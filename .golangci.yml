@@ -76,8 +76,7 @@ linters:
             - {pkg: go.uber.org/goleak, desc: only in tests}
             - {pkg: github.com/holdfast-go/holdfast/internal/testkit/, desc: only in tests}
 
-        # The layers of ARCHITECTURE.md, from the bottom. Tests of these three keep to them, too;
-        # tests of the primitives may go through the client (the root).
+        # The layers of ARCHITECTURE.md. Tests of the primitives may go through the client (the root).
         layer-internal:
           list-mode: strict
           files:
@@ -95,13 +94,44 @@ linters:
           deny:
             - {pkg: github.com/holdfast-go/holdfast$, desc: imports point down; the root is the top}
             - {pkg: github.com/holdfast-go/holdfast/pubsub, desc: imports point down; take the hub as a small interface}
+        layer-engine: # its tests may connect
+          list-mode: lax
+          files:
+            - ${config-path}/internal/engine/** # the watchdog has a stricter rule below
+            - "!$test"
+          deny:
+            - {pkg: github.com/holdfast-go/holdfast/internal/feature/, desc: imports point down}
+            - {pkg: github.com/holdfast-go/holdfast/internal/conn/dial, desc: &byScript the engine reaches Redis only through package script}
+            - {pkg: github.com/holdfast-go/holdfast/internal/conn/pace, desc: *byScript}
+            - {pkg: github.com/holdfast-go/holdfast/internal/conn/transport, desc: *byScript}
+            - {pkg: github.com/redis/go-redis/v9, desc: *byScript}
+        layer-conn:
+          list-mode: lax
+          files:
+            - ${config-path}/internal/conn/**
+          deny:
+            - {pkg: github.com/holdfast-go/holdfast/internal/engine/, desc: imports point down}
+            - {pkg: github.com/holdfast-go/holdfast/internal/feature/, desc: imports point down}
+            - {pkg: github.com/holdfast-go/holdfast/watchdog, desc: imports point down; the watchdog is part of the engine}
+        layer-base:
+          list-mode: lax
+          files:
+            - ${config-path}/internal/base/**
+          deny:
+            - {pkg: github.com/holdfast-go/holdfast/internal/conn/, desc: imports point down}
+            - {pkg: github.com/holdfast-go/holdfast/internal/engine/, desc: imports point down}
+            - {pkg: github.com/holdfast-go/holdfast/internal/feature/, desc: imports point down}
+            - {pkg: github.com/holdfast-go/holdfast/watchdog, desc: imports point down; the watchdog is part of the engine}
         layer-pubsub:
           list-mode: strict
           files:
             - ${config-path}/pubsub/**
           allow:
             - $gostd
-            - github.com/holdfast-go/holdfast/internal/
+            - github.com/holdfast-go/holdfast/internal/base/
+            - github.com/holdfast-go/holdfast/internal/conn/
+            - github.com/holdfast-go/holdfast/internal/engine/sched # it implements the subscriptions that the engine asks for
+            - github.com/holdfast-go/holdfast/internal/testkit/
             - github.com/holdfast-go/holdfast/pubsub
             - github.com/redis/go-redis/v9
             - github.com/stretchr/testify
