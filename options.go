@@ -176,8 +176,8 @@ func WithoutEvictionCheck() Option {
 // Holders still notice the restart and check their holds. If Redis has lost a lock, two holders then overlap for about a second. So
 // use the option for a server with appendfsync always, for locks that only save work, and in tests that restart a server.
 //
-// With the option, a client from [Open] repeats a refused dial for half a second. After a longer downtime, go-redis may take a
-// second more to reconnect. With [New], leave DialerRetries at the default of go-redis for the same effect.
+// go-redis stops dialing for a second after many failed dials. So with this option, [Open] repeats a refused dial to a single server
+// for half a second. For other clients, DialerRetries: 5 has that effect, but also repeats dials that hang.
 //
 // [restarts]: https://github.com/holdfast-go/holdfast/blob/main/docs/reliability.md#restarts
 func WithoutRestartPause() Option {

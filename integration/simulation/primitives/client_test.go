@@ -40,7 +40,7 @@ func TestUnlockNamesExpiredLease(t *testing.T) {
 // Users' tests share one client, and check each test for leaks. This test is serial because it lists all goroutines.
 func TestIdleClientHasNoGoroutines(t *testing.T) {
 	playSerially(t, func(s scene) {
-		const ofTheLibrary = `holdfast/(internal/[a-z]+/[a-z]+|pubsub|watchdog)\.`
+		const ofTheLibrary = `holdfast/(internal/(base|conn|engine|feature)/[a-z]+|pubsub|watchdog)\.`
 		goroutines := func() string {
 			synctest.Wait()
 			var stacks strings.Builder

@@ -25,13 +25,13 @@ func (f *jobFleet) requireLateRun(due time.Duration) run {
 	f.Helper()
 	r := <-f.runs
 	require.Equal(f, due, r.due.Sub(f.begin))
-	require.WithinRange(f, r.at, r.due, r.due.Add(restartPause))
+	require.WithinRange(f, r.at, r.due.Add(restartPause-2*time.Second), r.due.Add(restartPause))
 	return r
 }
 
 func TestJobRunsLateIfTheRestartPauseOutlastsItsDueTime(t *testing.T) {
 	t.Parallel()
-	for _, lead := range []time.Duration{8 * time.Second, 20 * time.Second} {
+	for _, lead := range []time.Duration{time.Second, 8 * time.Second, 20 * time.Second} {
 		t.Run(lead.String(), func(t *testing.T) {
 			playJobs(t, func(f *jobFleet) {
 				processes := []*jobProcess{f.start(minutely, succeed), f.start(minutely, succeed), f.start(minutely, succeed)}

@@ -80,13 +80,18 @@ func hostOf(addr string) string {
 func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	transport.ReportAddr(ctx, addr)
 	conn, err := d.connect(ctx, network, addr)
-	for i := 0; i < d.redials && errors.Is(err, syscall.ECONNREFUSED) && task.Sleep(redialDelay, ctx.Done()); i++ {
+	for i := 0; i < d.redials && isRefused(err) && task.Sleep(redialDelay, ctx.Done()); i++ {
 		conn, err = d.connect(ctx, network, addr)
 	}
 	if socket, ok := conn.(transport.Socket); ok && d.timeouts.Stall > 0 {
 		transport.ReportDial(ctx, socket)
 	}
 	return conn, err
+}
+
+// isRefused reports whether nothing listens at the address. A server removes its Unix socket when it stops.
+func isRefused(err error) bool {
+	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT)
 }
 
 func (d *dialer) connect(ctx context.Context, network, addr string) (net.Conn, error) {

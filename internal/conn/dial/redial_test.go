@@ -24,6 +24,11 @@ func TestRedialsOutlastAShortRestart(t *testing.T) {
 			require.Equal(t, takes, time.Since(began))
 		}
 
+		began := time.Now()
+		_, err := (&dialer{redials: RestartRedials}).dial(t.Context(), "unix", "gone.sock")
+		require.ErrorIs(t, err, syscall.ENOENT)
+		require.Equal(t, 500*time.Millisecond, time.Since(began))
+
 		time.AfterFunc(420*time.Millisecond, func() {
 			if back, err := net.Listen("tcp4", addr); assert.NoError(t, err) {
 				t.Cleanup(func() { assert.NoError(t, back.Close()) })

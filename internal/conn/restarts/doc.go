@@ -30,7 +30,7 @@
 //
 // A restart can take 20 ms, and go-redis replaces a closed connection without an error, also for the application's commands. So
 // an answer covers later grants only while the [Pools] stay the same. Otherwise a grant carries a question, or one follows it.
-// One also follows a busy reply, so that the pause begins then, and not with a later call.
+// One also follows a busy reply, so that the restart is found then, and not by a call a minute later.
 //
 // # When the pause begins
 //

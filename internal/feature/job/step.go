@@ -17,7 +17,7 @@ const (
 	// earlyShare is the part of a long sleep by which it ends early. That covers the drift of clocks, and restores a
 	// record that Redis has lost while there is still time.
 	earlyShare = 100
-	// leastEarly leaves time to reconnect over a slow link.
+	// leastEarly leaves time to reconnect over a slow link. One more look follows, for a restart within that time.
 	leastEarly = 2 * time.Second
 	// keptAfter is how long a record outlasts the second-next due time.
 	keptAfter = 7 * 24 * time.Hour
@@ -155,6 +155,8 @@ func (p *process) delay(s *state) time.Duration {
 	d := wakeAt.Sub(s.now())
 	if d > 10*time.Second {
 		d -= max(d/earlyShare, leastEarly)
+	} else if d > leastEarly/2 && d <= leastEarly {
+		d -= d / 4
 	}
 	return min(d, longestSleep)
 }

@@ -15,7 +15,7 @@ import (
 // Status describes an operation. The zero value means that it has no result and isn't running.
 type Status struct {
 	IsLocked bool
-	Label    string // of the call that has the lock; see WithLabel
+	Label    string // of the call that has the lock; see Request.Label
 	IsStored bool
 	Value    []byte // the result or a marker
 }
