@@ -63,7 +63,7 @@ func Open(url string, opts ...Option) (*Client, error) {
 		return nil, err
 	}
 	defaults := dial.Defaults{DialTimeout: set.svc.CommandTimeout, Timeouts: set.timeouts, Name: set.label, Private: true, Sentinels: sentinels}
-	if set.restarts == restarts.KeepsGranting && u.Topology == dial.Single { // redials would delay the search for another node
+	if set.restarts == restarts.KeepsGranting {
 		defaults.Redials = dial.RestartRedials
 	}
 	rdb, err := dial.NewClient(url, defaults)

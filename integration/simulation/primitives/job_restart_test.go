@@ -1,6 +1,7 @@
 package primitives
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -41,6 +42,21 @@ func TestJobRunsLateIfTheRestartPauseOutlastsItsDueTime(t *testing.T) {
 				f.requireLateRun(2 * time.Minute)
 				f.requireRun(3*time.Minute, 3*time.Minute)
 				f.requireLogged(0, "level=ERROR")
+			})
+		})
+	}
+}
+
+func TestJobOfAnyPeriodOutlastsARestartJustBeforeItIsDue(t *testing.T) {
+	t.Parallel()
+	for _, minutes := range []int{3, 5, 10, 15, 30} {
+		t.Run(fmt.Sprint(minutes), func(t *testing.T) {
+			playJobs(t, func(f *jobFleet) {
+				p, period := f.start(fmt.Sprintf("*/%d * * * *", minutes), succeed), time.Duration(minutes)*time.Minute
+				f.requireRun(period, period)
+				f.sleepUntil(2*period - time.Second)
+				f.restartEmpty(p)
+				f.requireLateRun(2 * period)
 			})
 		})
 	}

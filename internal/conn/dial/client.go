@@ -23,8 +23,9 @@ type Defaults struct {
 	Name        string               // shown by CLIENT LIST
 	Private     bool                 // only holdfast uses the client
 	Sentinels   *transport.Sentinels // a hook for a failover client, or nil
-	// Redials is how often a refused dial is repeated. Once as many dials have failed as its pool has connections, go-redis stops
-	// dialing for a second, which a busy client reaches in any restart. Its DialerRetries would also repeat a dial that hangs.
+	// Redials is how often a refused dial to a single server is repeated. After as many failed dials as its pool has connections,
+	// go-redis stops dialing for a second, which a busy client reaches in any restart. Its DialerRetries would also repeat a dial
+	// that hangs.
 	Redials int
 }
 
@@ -75,7 +76,10 @@ func NewClient(url string, c Defaults) (redis.UniversalClient, error) {
 		o.DialTimeout = max(o.DialTimeout, leastDialTimeout)
 	}
 	o.ReadTimeout = cmp.Or(o.ReadTimeout, c.Timeouts.Socket)
-	d.timeouts, d.redials = c.Timeouts, c.Redials
+	d.timeouts = c.Timeouts
+	if u.Topology != Sentinel && u.Topology != Cluster { // there, redials would delay the search for another node
+		d.redials = c.Redials
+	}
 	slotMap := slotMapHook{isShared: !c.Private}
 	if c.Timeouts.Stall > 0 {
 		slotMap.timeout = c.Timeouts.Overdue

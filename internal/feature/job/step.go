@@ -17,8 +17,10 @@ const (
 	// earlyShare is the part of a long sleep by which it ends early. That covers the drift of clocks, and restores a
 	// record that Redis has lost while there is still time.
 	earlyShare = 100
-	// leastEarly leaves time to reconnect over a slow link. One more look follows, for a restart within that time.
+	// leastEarly leaves time to reconnect over a slow link.
 	leastEarly = 2 * time.Second
+	// lastLook is how long before the planned time a process looks once more, for a restart since its early wakeup.
+	lastLook = 500 * time.Millisecond
 	// keptAfter is how long a record outlasts the second-next due time.
 	keptAfter = 7 * 24 * time.Hour
 	// longestBlindWait is how long a process may wait for the lock, and still assume that a missing record was missing all the
@@ -153,10 +155,10 @@ func (p *process) delay(s *state) time.Duration {
 		wakeAt = task.Earlier(wakeAt, check)
 	}
 	d := wakeAt.Sub(s.now())
-	if d > 10*time.Second {
+	if d > 2*leastEarly {
 		d -= max(d/earlyShare, leastEarly)
-	} else if d > leastEarly/2 && d <= leastEarly {
-		d -= d / 4
+	} else if d > 2*lastLook {
+		d -= lastLook
 	}
 	return min(d, longestSleep)
 }
