@@ -167,7 +167,7 @@ api_breaks() {
     return
   fi
   module_only "$2" >module_only.names
-  (cd old && "$root/.cache/tools/apidiff" -w "$tmp/old.api" "$1")
+  (cd old.aligned && "$root/.cache/tools/apidiff" -w "$tmp/old.api" "$1")
   (cd "$root" && "$root/.cache/tools/apidiff" -incompatible "$tmp/old.api" "$1") |
     sed -E 's/^- //; s/^\(\*([^)]+)\)/\1/' | while IFS= read -r change; do
     name=${change%%[:, ]*}
@@ -180,8 +180,24 @@ api_breaks() {
   done
 }
 
+# align_internal moves the internal packages of a tree to where this tree has those of the same names. apidiff tells types apart by
+# their import paths, so it would take the move of an alias's target for a break.
+align_internal() {
+  local new old
+  for new in $(cd "$root" && echo internal/{base,conn,engine,feature}/*); do
+    old=$(cd "$1" && find internal -name testkit -prune -o -type d -name "${new##*/}" -print)
+    if [ -n "$old" ] && [ "$old" != "$new" ]; then
+      mkdir -p "$1/${new%/*}"
+      mv "$1/$old" "$1/$new"
+      find "$1" -name '*.go' -exec sed -i.bak "s|holdfast/$old\"|holdfast/$new\"|" {} +
+    fi
+  done
+}
+
 api() {
   local package dir
+  cp -r old old.aligned
+  align_internal old.aligned
   GOBIN=$root/.cache/tools go install -race=false "$apidiff"
   go list -C old -e -f '{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}} {{.Dir}}{{end}}' work |
     grep -vE '^[^ ]*/(cmd|examples|integration|internal|test)[/ ]' >packages
