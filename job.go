@@ -49,9 +49,9 @@ type Job struct {
 //
 // Redis stores a record of the job's progress. If Redis loses that record, the job counts as new, so turn on
 // persistence. A process that waits for a due time restores the record shortly before that time. If the pause after a
-// restart delays that past the due time, the run starts late. A run is skipped if the empty server returns only in the
-// last half second or later. If the server's clock is set back, the job waits until the clock has passed the due time
-// of the last successful run.
+// restart delays that past the due time, the run starts late. A process looks 2 s and 0.5 s before the due time, and
+// the run is skipped if no look has reached the empty server before the due time. If the server's clock is set
+// back, the job waits until the clock has passed the due time of the last successful run.
 //
 // During a deploy that changes the schedule, the job runs at the due times of both the old and the new schedule. But a
 // due time of one schedule can be missed if it falls during a run of the other schedule, or within a minute after that

@@ -64,7 +64,7 @@ func Open(url string, opts ...Option) (*Client, error) {
 	}
 	defaults := dial.Defaults{DialTimeout: set.svc.CommandTimeout, Timeouts: set.timeouts, Name: set.label, Private: true, Sentinels: sentinels}
 	if set.restarts == restarts.KeepsGranting {
-		defaults.Redials = dial.RestartRedials
+		defaults.RedialFor = dial.ShortRestart
 	}
 	rdb, err := dial.NewClient(url, defaults)
 	if err != nil {

@@ -176,9 +176,9 @@ func WithoutEvictionCheck() Option {
 // Holders still notice the restart and check their holds. If Redis has lost a lock, two holders then overlap for about a second. So
 // use the option for a server with appendfsync always, for locks that only save work, and in tests that restart a server.
 //
-// go-redis stops dialing for a second after many failed dials. So with this option, [Open] repeats a refused dial to a single server
-// for half a second. With [New] and a single server, DialerRetries: 5 in place of the advised 1 has that effect, but also repeats
-// dials that hang.
+// go-redis stops dialing for a second after many failed dials. So with this option, [Open] repeats refused dials to a single server
+// in the first half second of an outage. With [New] and a single server, DialerRetries: 5 in place of the advised 1
+// has that effect, but also repeats dials that hang.
 //
 // [restarts]: https://github.com/holdfast-go/holdfast/blob/main/docs/reliability.md#restarts
 func WithoutRestartPause() Option {

@@ -23,10 +23,7 @@ type Defaults struct {
 	Name        string               // shown by CLIENT LIST
 	Private     bool                 // only holdfast uses the client
 	Sentinels   *transport.Sentinels // a hook for a failover client, or nil
-	// Redials is how often a refused dial to a single server is repeated. After as many failed dials as its pool has connections,
-	// go-redis stops dialing for a second, which a busy client reaches in any restart. Its DialerRetries would also repeat a dial
-	// that hangs.
-	Redials int
+	RedialFor   time.Duration        // for how long a single server that refuses dials is redialed
 }
 
 // ConnectionOf returns what a URL and the kernel contribute to the timeouts of Open.
@@ -78,7 +75,7 @@ func NewClient(url string, c Defaults) (redis.UniversalClient, error) {
 	o.ReadTimeout = cmp.Or(o.ReadTimeout, c.Timeouts.Socket)
 	d.timeouts = c.Timeouts
 	if u.Topology != Sentinel && u.Topology != Cluster { // there, redials would delay the search for another node
-		d.redials = c.Redials
+		d.redials.limit = c.RedialFor
 	}
 	slotMap := slotMapHook{isShared: !c.Private}
 	if c.Timeouts.Stall > 0 {

@@ -10,7 +10,6 @@ import (
 	"net"
 	"os"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
@@ -31,14 +30,8 @@ type dialer struct {
 	finished      finishedByAddr
 	checksIdle    bool // see checked_unix.go
 	timeouts      timeouts.Set
-	redials       int // see Defaults
+	redials       redials
 }
-
-const (
-	// RestartRedials is the value of Defaults.Redials that outlasts a restart of half a second.
-	RestartRedials = 10
-	redialDelay    = 50 * time.Millisecond
-)
 
 func newDialer(u *URL) (*dialer, error) {
 	d := &dialer{slowHandshake: slowHandshakeOf(u)}
@@ -80,18 +73,13 @@ func hostOf(addr string) string {
 func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	transport.ReportAddr(ctx, addr)
 	conn, err := d.connect(ctx, network, addr)
-	for i := 0; i < d.redials && isRefused(err) && task.Sleep(redialDelay, ctx.Done()); i++ {
+	for d.redials.isDue(err) && task.Sleep(redialDelay, ctx.Done()) {
 		conn, err = d.connect(ctx, network, addr)
 	}
 	if socket, ok := conn.(transport.Socket); ok && d.timeouts.Stall > 0 {
 		transport.ReportDial(ctx, socket)
 	}
 	return conn, err
-}
-
-// isRefused reports whether nothing listens at the address. A server removes its Unix socket when it stops.
-func isRefused(err error) bool {
-	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT)
 }
 
 func (d *dialer) connect(ctx context.Context, network, addr string) (net.Conn, error) {

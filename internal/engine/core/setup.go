@@ -60,7 +60,7 @@ func (s *Setup) CheckUnitTo(log *slog.Logger, what string, d time.Duration) {
 	}
 }
 
-// The durations that both a middleware and the call behind it check.
+// The names of durations that both a middleware and a call of the library check.
 const (
 	KeepTime        = "the time to keep an idempotent result"
 	LimiterInterval = "the interval of a rate limit"
