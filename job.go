@@ -48,9 +48,9 @@ type Job struct {
 // counts as a failed run. The backoff after such a run also postpones later due times.
 //
 // Redis stores a record of the job's progress. If Redis loses that record, the job counts as new, so turn on
-// persistence. A process that waits for a due time restores the record shortly before that time. If the pause after a
-// restart delays that past the due time, the run starts late. A process looks 2 s and 0.5 s before the due time, and
-// the run is skipped if no look has reached the empty server before the due time. If the server's clock is set
+// persistence. A process that waits for a due time reads the record a few seconds before that time and again 0.5 s
+// before it, and restores a missing record. If the pause after a restart delays that past the due time, the run starts
+// late. The run is skipped if no process has read from the empty server by the due time. If the server's clock is set
 // back, the job waits until the clock has passed the due time of the last successful run.
 //
 // During a deploy that changes the schedule, the job runs at the due times of both the old and the new schedule. But a

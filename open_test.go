@@ -2,6 +2,7 @@ package holdfast_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -12,6 +13,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 
@@ -212,6 +215,32 @@ func TestOpenNamesWhatIsWrong(t *testing.T) {
 }
 
 // An invalid URL returns ErrInvalid without revealing the password.
+func TestOnlyASingleServerWithoutRestartPauseIsRedialed(t *testing.T) {
+	addr := fmt.Sprint("127.0.0.1:", redistest.ReservePort(t))
+	for url, isSingle := range map[string]bool{
+		"redis://" + addr:                        true,
+		"unix://" + t.TempDir() + "/gone.sock":   true,
+		"redis+cluster://" + addr:                false,
+		"redis+sentinel://" + addr + "?master=m": false,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			isRedialed := func(opts ...holdfast.Option) bool {
+				client, err := holdfast.Open(url, opts...)
+				require.NoError(t, err)
+				defer client.Close()
+				ctx, cancel := context.WithTimeout(t.Context(), 420*time.Millisecond)
+				defer cancel()
+				err = client.Ping(ctx)
+				require.ErrorIs(t, err, context.DeadlineExceeded)
+				return !errors.Is(err, holdfast.ErrUnavailable) // the first dial has not failed yet
+			}
+			require.False(t, isRedialed(), url)
+			require.Equal(t, isSingle, isRedialed(holdfast.WithoutRestartPause()), url)
+			time.Sleep(time.Minute) // go-redis's probe ends
+		})
+	}
+}
+
 func TestOpenRejectsBadURLs(t *testing.T) {
 	t.Parallel()
 	for _, url := range badURLs {

@@ -177,8 +177,8 @@ func WithoutEvictionCheck() Option {
 // use the option for a server with appendfsync always, for locks that only save work, and in tests that restart a server.
 //
 // go-redis stops dialing for a second after many failed dials. So with this option, [Open] repeats refused dials to a single server
-// in the first half second of an outage. With [New] and a single server, DialerRetries: 5 in place of the advised 1
-// has that effect, but also repeats dials that hang.
+// for half a second after the first refusal. With [New] and a single server, DialerRetries: 5 in place of the advised 1 also
+// outlasts a short restart, but it delays commands in a long outage and repeats dials that hang.
 //
 // [restarts]: https://github.com/holdfast-go/holdfast/blob/main/docs/reliability.md#restarts
 func WithoutRestartPause() Option {

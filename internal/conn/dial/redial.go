@@ -1,10 +1,10 @@
 package dial
 
 import (
-	"errors"
 	"sync"
-	"syscall"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/conn/script"
 )
 
 const (
@@ -13,9 +13,11 @@ const (
 	redialDelay  = 50 * time.Millisecond
 )
 
-// redials repeats refused dials at the start of an outage. After as many failed dials as its pool has connections, go-redis stops
-// dialing for a second, which a busy client reaches in any restart. Its DialerRetries would also repeat a dial that hangs, and
-// would delay every command of a long outage.
+// redials repeats refused dials for a limited time after the first refusal. Only a successful dial allows another such period, so
+// that a long outage doesn't delay infrequent calls.
+//
+// After as many failed dials as its pool has connections, go-redis stops dialing for a second, which a busy client reaches in any
+// restart. Its DialerRetries would also repeat a dial that hangs, and would delay every command of a long outage.
 type redials struct {
 	limit time.Duration
 
@@ -27,7 +29,7 @@ type redials struct {
 func (r *redials) isDue(err error) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	isRefused := errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT) // a server removes its Unix socket
+	isRefused := script.IsRefusedDial(err)
 	if err == nil {
 		r.until = time.Time{}
 	} else if isRefused && r.until.IsZero() {

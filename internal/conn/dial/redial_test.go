@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -39,27 +38,8 @@ func TestRedialsOutlastAShortRestartAndEndInALongOutage(t *testing.T) {
 	})
 }
 
-func TestOnlyASingleServerIsRedialed(t *testing.T) {
-	addr := fmt.Sprint("127.0.0.1:", redistest.ReservePort(t))
-	for url, takes := range map[string]time.Duration{
-		"redis://" + addr:                      ShortRestart,
-		"unix://" + t.TempDir() + "/gone.sock": ShortRestart,
-		"redis+cluster://" + addr:              0,
-	} {
-		rdb, err := NewClient(url, Defaults{RedialFor: ShortRestart})
-		require.NoError(t, err)
-		o := &redis.Options{Network: "tcp", Addr: addr}
-		if single, ok := rdb.(*redis.Client); ok {
-			o = single.Options()
-		} else {
-			o.Dialer = rdb.(*redis.ClusterClient).Options().Dialer
-		}
-		synctest.Test(t, func(t *testing.T) {
-			began := time.Now()
-			_, err := o.Dialer(t.Context(), o.Network, o.Addr)
-			require.Error(t, err)
-			require.Equal(t, takes, time.Since(began), url)
-		})
-		require.NoError(t, rdb.Close())
-	}
+func TestRefusalOfWindowsIsRedialed(t *testing.T) {
+	r := redials{limit: redistest.Never}
+	require.True(t, r.isDue(&net.OpError{Op: "dial", Err: syscall.Errno(10061)}))
+	require.False(t, r.isDue(&net.OpError{Op: "dial", Err: syscall.Errno(10060)}), "a timeout")
 }

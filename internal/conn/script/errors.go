@@ -45,6 +45,7 @@ const (
 	wsaConnAborted syscall.Errno = 10053
 	wsaConnReset   syscall.Errno = 10054
 	wsaTimedOut    syscall.Errno = 10060
+	wsaConnRefused syscall.Errno = 10061
 )
 
 // IsTimeout reports whether a command got no reply or no connection in time.
@@ -55,6 +56,11 @@ func IsTimeout(err error) bool {
 // IsKernelTimeout reports whether the kernel has given up on the connection.
 func IsKernelTimeout(err error) bool {
 	return errors.Is(err, syscall.ETIMEDOUT) || errors.Is(err, wsaTimedOut)
+}
+
+// IsRefusedDial reports whether nothing listened at the address. A server removes its Unix socket when it stops.
+func IsRefusedDial(err error) bool {
+	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, wsaConnRefused) || errors.Is(err, syscall.ENOENT)
 }
 
 // IsBrokenConn reports whether the other side had closed the connection.
