@@ -3,8 +3,8 @@ module github.com/holdfast-go/holdfast/holdfastotel
 go 1.26.0
 
 require (
-	github.com/holdfast-go/holdfast v0.0.0-20270106070431-2a442fff4934
-	github.com/holdfast-go/holdfast/holdfasttest v0.0.0-20270106070431-2a442fff4934
+	github.com/holdfast-go/holdfast v0.0.0-20270106141757-ab78b291da26
+	github.com/holdfast-go/holdfast/holdfasttest v0.0.0-20270106141757-ab78b291da26
 	github.com/stretchr/testify v1.12.1
 	go.opentelemetry.io/otel v1.44.0
 	go.opentelemetry.io/otel/metric v1.44.0
