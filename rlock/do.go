@@ -21,6 +21,12 @@ func do(ctx context.Context, l Locker, fn func(ctx context.Context) error, opts 
 	if err != nil {
 		return err
 	}
+	return h.run(ctx, fn)
+}
+
+// run calls fn as a function that Shutdown waits for, and then releases h. Inside do, its variables would be on the stack during
+// the acquisition, which makes it more expensive for a new goroutine to grow its stack.
+func (h *Hold) run(ctx context.Context, fn func(ctx context.Context) error) error {
 	f := lease.NewFunction(h.innerContext(), h.Name(), lease.OriginOf(ctx), nil)
 	holders, others := h.holders(), h.memberClients()
 	defer func() {
