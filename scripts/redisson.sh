@@ -1,33 +1,18 @@
 #!/usr/bin/env bash
 # Compiles the Java peer (integration/redisson/peer) against the given Redisson versions and prints
-# the output directory. Needs JDK 17 or newer and Maven, and installs them if apt-get is available.
+# the output directory. Needs JDK 25 and Maven 3.10, or newer ones.
 # An earlier build of the same source is reused. Each source has its own directory, so checkouts can share a cache.
 #
-#   scripts/redisson.sh [VERSION...]   default: 4.8.0 3.52.0 3.17.7; with HOLDFAST_REDISSON=newest only the first
+#   scripts/redisson.sh [VERSION...]   default: 4.9.0 3.52.0 3.17.7; with HOLDFAST_REDISSON=newest only the first
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 peer=$PWD/integration/redisson/peer
-[ $# -gt 0 ] || set -- 4.8.0 3.52.0 3.17.7
+[ $# -gt 0 ] || set -- 4.9.0 3.52.0 3.17.7
 [ "${HOLDFAST_REDISSON:-}" != newest ] || set -- "$1"
 
-as_root() {
-  if [ "$(id -u)" = 0 ]; then "$@"; else sudo -n "$@"; fi
-}
-
-here() {
-  command -v javac >/dev/null && command -v mvn >/dev/null
-}
-
-if ! here && command -v apt-get >/dev/null; then
-  {
-    as_root apt-get update -qq
-    as_root env DEBIAN_FRONTEND=noninteractive \
-      apt-get install -qq -y --no-install-recommends default-jdk-headless maven
-  } >&2
-fi
-if ! here; then
-  echo "missing: javac or mvn (a JDK 17 or newer, and Maven)" >&2
+if ! command -v javac >/dev/null || ! command -v mvn >/dev/null; then
+  echo "missing: javac or mvn. Install JDK 25 and Maven 3.10, or newer ones" >&2
   exit 1
 fi
 
@@ -40,7 +25,7 @@ for version; do
   mkdir -p "$dir"
   mvn -q -B -f "$peer/pom.xml" -Dredisson.version="$version" \
     dependency:build-classpath -Dmdep.outputFile="$dir/classpath" >&2
-  javac -d "$dir" -cp "$(cat "$dir/classpath")" "$peer"/src/main/java/holdfast/*.java
+  javac --release 25 -d "$dir" -cp "$(cat "$dir/classpath")" "$peer"/src/main/java/holdfast/*.java
   echo "$sum" >"$dir/built"
 done
 echo "$home"

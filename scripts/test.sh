@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Runs the tests. Needs bash, Go and git. If apt-get is available, it installs a Redis server, with -race a C compiler, and for
-# the integration module a JDK and Maven.
-# With micromamba, it also installs that module's other servers and databases.
+# Runs the tests. Needs bash, Go and git. If apt-get is available, it installs a Redis server, and with -race a C compiler.
+# With micromamba, it also installs the integration module's other servers and databases. The tests beside Redisson need JDK 25
+# and Maven 3.10.
 #
 #   scripts/test.sh [go test flags]   e.g. scripts/test.sh -run TestFair -v
 #   scripts/test.sh -race [flags]     with the race detector; -race in GOFLAGS does the same. Unless PKGS names them, the

@@ -28,5 +28,9 @@ jobs:
           cache-dependency-path: |
             **/go.sum
             scripts/tools.sum
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
       - uses: mamba-org/setup-micromamba@v2
       - run: .ci/run

@@ -42,6 +42,10 @@ jobs:
           cache-dependency-path: |
             **/go.sum
             scripts/tools.sum
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
       - uses: mamba-org/setup-micromamba@v2
       - if: matrix.part == 'containers'
         run: sudo apt-get update && sudo apt-get install -y busybox-static

@@ -21,7 +21,7 @@ import (
 )
 
 // Newest is the newest version of Redisson that the tests and benchmarks use.
-const Newest = "4.8.0"
+const Newest = "4.9.0"
 
 // startTimeout is how long a JVM may take until its Redisson is connected.
 const startTimeout = 90 * time.Second

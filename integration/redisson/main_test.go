@@ -59,7 +59,7 @@ func TestMain(m *testing.M) {
 		if exit, ok := err.(*exec.ExitError); ok { //nolint:errorlint // straight from Output
 			fmt.Println(string(exit.Stderr))
 		}
-		fmt.Println("install a JDK 17 or newer and Maven")
+		fmt.Println("install JDK 25 and Maven 3.10, or newer ones")
 		os.Exit(1)
 	}
 	home = strings.TrimSpace(string(out))

@@ -252,6 +252,23 @@ var sections = map[string]func(*java){
 // recordedFrom maps each tested version to the version whose records it must match.
 var recordedFrom = map[string]string{newest: "4.7.0", older: older}
 
+// addedSinceRecord is what a tested version stores beyond the records that it must match.
+var addedSinceRecord = map[string][]record.Difference{newest: {
+	liveWaiters("first waiter, no limit", "<client>:<62> <now+30s>"),
+	liveWaiters("second waiter, tryLock(20 s, lease 9 s)", "<client>:<62> <now+30s> <client>:<63> <now+30s>"),
+	liveWaiters("third waiter, tryLock(1 s)", "<client>:<62> <now+30s> <client>:<63> <now+30s> <client>:<64> <now+30s>"),
+	liveWaiters("third gave up", "<client>:<62> <now+29s> <client>:<63> <now+29s>"),
+	liveWaiters("unlock: first waiter has it", "<client>:<63> <now+29s>"),
+}}
+
+func liveWaiters(step, members string) record.Difference {
+	return record.Difference{
+		Section: "FairLock", Step: step,
+		Ours: []string{"key redisson_lock_alive:{n} | zset | no ttl | " + members},
+		Why:  "from 4.9.0 on, a fair lock's waiters renew a second deadline",
+	}
+}
+
 // The golden records that holdfast is compared with match what a live Redisson produces: keys, types, fields, members,
 // TTLs, messages and results.
 func TestRecordsMatchALiveRedisson(t *testing.T) {
@@ -273,7 +290,7 @@ func TestRecordsMatchALiveRedisson(t *testing.T) {
 					s.Anonymous = s.anonymous
 					play(s)
 					seen := s.Section(theirs.Name)
-					for _, fault := range record.Compare(theirs, seen, nil) {
+					for _, fault := range record.Compare(theirs, seen, addedSinceRecord[version]) {
 						t.Error(fault)
 					}
 					if t.Failed() {
