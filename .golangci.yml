@@ -26,8 +26,6 @@ linters:
     - usestdlibvars
 
   settings:
-    modernize:
-      disable: [errorsastype, reflecttypeassert, slicesbackward] # not in go fix of Go 1.26
     depguard:
       rules:
         # Allowed dependencies of the root module. Code that needs others goes in a nested module.
@@ -40,7 +38,6 @@ linters:
             - "!${config-path}/internal/testkit/**"
           allow:
             - $gostd
-            - github.com/google/uuid
             - github.com/holdfast-go/holdfast
             - github.com/redis/go-redis/v9
             - golang.org/x/sync
@@ -52,7 +49,6 @@ linters:
             - "!${config-path}/{cmd,examples,fence,holdfastotel,holdfasttest,integration,schedule,test/bench/peers}/**"
           allow:
             - $gostd
-            - github.com/google/uuid
             - github.com/holdfast-go/holdfast
             - github.com/redis/go-redis/v9
             - github.com/stretchr/testify
@@ -84,7 +80,6 @@ linters:
             - "!${config-path}/internal/testkit/{clienttest,locktest,permittest}/**" # they use the public types
           allow:
             - $gostd
-            - github.com/google/uuid
             - github.com/holdfast-go/holdfast/internal/
             - github.com/holdfast-go/holdfast/watchdog # below the packages that hold leases
             - github.com/redis/go-redis/v9
@@ -157,7 +152,6 @@ linters:
             - "!$test"
           allow:
             - $gostd
-            - github.com/google/uuid
             - github.com/holdfast-go/holdfast/internal/
             - github.com/holdfast-go/holdfast/watchdog
             - golang.org/x/sync
@@ -202,7 +196,6 @@ linters:
             - "!$test"
           allow:
             - $gostd
-            - github.com/google/uuid
             - github.com/holdfast-go/holdfast/internal/
             - golang.org/x/sync
         layer-modules: # nested modules are released on their own: only the public API is stable

@@ -88,8 +88,7 @@ func ExampleNotAcquiredError() {
 	defer hold.Unlock(ctx)
 
 	_, err := client.Lock("example:taken").TryLock(ctx)
-	var taken *holdfast.NotAcquiredError
-	if errors.As(err, &taken) {
+	if taken, ok := errors.AsType[*holdfast.NotAcquiredError](err); ok {
 		fmt.Println(taken.Name, "is free in an hour at the latest:", taken.Remaining <= time.Hour)
 	}
 	// Output:

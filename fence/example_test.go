@@ -89,8 +89,7 @@ func ExampleStaleError() {
 	ctx := context.Background()
 	_ = values.Claim(ctx, "report:latest", 9)
 
-	var stale *fence.StaleError
-	if errors.As(values.Claim(ctx, "report:latest", 8), &stale) {
+	if stale, ok := errors.AsType[*fence.StaleError](values.Claim(ctx, "report:latest", 8)); ok {
 		fmt.Println(stale.Token, stale.Seen)
 	}
 	// Output:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"runtime"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -140,8 +141,8 @@ func record(t *testing.T, f func(testing.TB)) *recorder {
 	var wg sync.WaitGroup
 	wg.Go(func() { f(r) })
 	wg.Wait()
-	for i := len(r.cleanups) - 1; i >= 0; i-- {
-		r.cleanups[i]()
+	for _, v := range slices.Backward(r.cleanups) {
+		v()
 	}
 	return r
 }

@@ -22,7 +22,7 @@ func TestOnlyGrantedCallsStopWaiting(t *testing.T) {
 		"three readers were granted":  {"read", "old:1:1", inspect.Holder{Owner: "a:1:1", Mode: "read", Count: 3}, []int{1}},
 		"writers wait for a reader":   {"write", "old:1:1", inspect.Holder{Owner: "a:1:1", Mode: "read", Count: 1}, []int{2, 2}},
 	} {
-		w := holdfast.SlowWait{Call: inspect.Call{Client: "a", Key: "k", Kind: c.kind, Count: 2}, Blocker: c.blocker}
+		w := holdfast.SlowWait{Client: "a", Key: "k", Kind: c.kind, Count: 2, Blocker: c.blocker}
 		var counts []int
 		for _, w := range (locks{"k": {Holders: []inspect.Holder{c.holder}, HolderCount: 1}}).currentWaits([]holdfast.SlowWait{w, w}) {
 			require.Equal(t, c.holder.Owner, w.Blocker, name)
@@ -34,7 +34,7 @@ func TestOnlyGrantedCallsStopWaiting(t *testing.T) {
 
 func TestDeadlockEndsWithOneOfItsHolds(t *testing.T) {
 	t.Parallel()
-	hold := holdfast.LongHold{Call: inspect.Call{Key: "k"}, Owner: "a:1:1"}
+	hold := holdfast.LongHold{Key: "k", Owner: "a:1:1"}
 	cycle := []holdfast.Deadlock{{Steps: []holdfast.SlowWait{{BlockedBy: []holdfast.LongHold{hold}}}}}
 	require.Len(t, locks{}.currentDeadlocks(cycle), 1, "the key wasn't read")
 	require.Len(t, locks{"k": {HolderCount: inspect.Limit + 1}}.currentDeadlocks(cycle), 1, "not all holders are listed")

@@ -83,7 +83,7 @@ func TestBrokenJobsAreFoundBeyondTheLimitOfTheScan(t *testing.T) {
 
 func TestStandbysOfAJobAreNotWaiters(t *testing.T) {
 	t.Parallel()
-	standbys := holdfast.SlowWait{Call: inspect.Call{Kind: "lock", Count: 2, Expected: true}}
+	standbys := holdfast.SlowWait{Kind: "lock", Count: 2, Expected: true}
 	running := holdfast.Info{
 		Kind: holdfast.KindLock, Job: new(inspect.Job), Holders: []inspect.Holder{{Owner: "a:1", Count: 1, TTL: time.Second}}, HolderCount: 1,
 		TTL: time.Second, QueuedClients: 2, SlowWaits: []holdfast.SlowWait{standbys},
@@ -93,7 +93,7 @@ func TestStandbysOfAJobAreNotWaiters(t *testing.T) {
 	require.Equal(t, statusHeld, newRow(&running).status)
 	require.Zero(t, l.WaitedFor)
 
-	running.SlowWaits = append(running.SlowWaits, holdfast.SlowWait{Call: inspect.Call{Kind: "lock", Count: 1}})
+	running.SlowWaits = append(running.SlowWaits, holdfast.SlowWait{Kind: "lock", Count: 1})
 	l.count(newRow(&running))
 	require.Equal(t, 1, l.WaitedFor)
 }

@@ -203,7 +203,7 @@ func TestCallThatWaitsForItsOwnHoldIsShown(t *testing.T) {
 func TestReentryIsNoOtherProcess(t *testing.T) {
 	t.Parallel()
 	for second, want := range map[string]bool{"worker/1": false, "worker/2": true} {
-		holds := []inspect.LongHold{{Call: inspect.Call{Client: "worker/1"}}, {Call: inspect.Call{Client: second}}}
+		holds := []inspect.LongHold{{Client: "worker/1"}, {Client: second}}
 		var stuck strings.Builder
 		require.NoError(t, pages.ExecuteTemplate(&stuck, "stuck", []row{{Info: &holdfast.Info{Name: "n", LongHolds: holds}}}))
 		for _, text := range []string{stuck.String(), holdfast.SlowWait{BlockedBy: holds}.Holder()} {

@@ -98,7 +98,7 @@ func TestOldestHoldIsChosenByItsStart(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	held := func(name string, since time.Time, age time.Duration) entry {
-		return entry{row: row{Info: &holdfast.Info{Name: name, LongHolds: []inspect.LongHold{{Call: inspect.Call{Since: since, Age: age}}}}}, isListed: true}
+		return entry{Info: &holdfast.Info{Name: name, LongHolds: []inspect.LongHold{{Since: since, Age: age}}}, isListed: true}
 	}
 	sorted := byOldestHold([]entry{held("reread", now.Add(-30*time.Second), 30*time.Second), held("scanned", now.Add(-45*time.Second), 20*time.Second)})
 	require.Equal(t, "scanned", sorted[0].Name)
@@ -108,9 +108,9 @@ func TestStuckNameIsRereadBesideALargeDeadlock(t *testing.T) {
 	t.Parallel()
 	var scanned []entry
 	for i := range 2 * pageSize {
-		scanned = append(scanned, entry{row: row{Info: &holdfast.Info{Key: fmt.Sprint(i), Deadlocks: []holdfast.Deadlock{{}}}, status: statusDeadlocked}})
+		scanned = append(scanned, entry{Info: &holdfast.Info{Key: fmt.Sprint(i), Deadlocks: []holdfast.Deadlock{{}}}, status: statusDeadlocked})
 	}
-	require.Contains(t, suspects(holdfast.Waits{}, append(scanned, entry{row: row{Info: &holdfast.Info{Key: "stuck"}, status: statusStuck}})), "stuck")
+	require.Contains(t, suspects(holdfast.Waits{}, append(scanned, entry{Info: &holdfast.Info{Key: "stuck"}, status: statusStuck})), "stuck")
 }
 
 func TestScanForJobsPostponesThatOfTheFilter(t *testing.T) {

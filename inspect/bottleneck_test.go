@@ -8,16 +8,16 @@ import (
 )
 
 func waitFor(name, kind string, calls int, inside ...string) SlowWait {
-	w := SlowWait{Call: Call{Client: "a", Name: name, Key: name, Kind: kind, Count: calls, Age: 2 * time.Second}}
+	w := SlowWait{Client: "a", Name: name, Key: name, Kind: kind, Count: calls, Age: 2 * time.Second}
 	for _, key := range inside {
-		w.Inside = append(w.Inside, LongHold{Call: Call{Client: "a", Key: key}})
+		w.Inside = append(w.Inside, LongHold{Client: "a", Key: key})
 	}
 	return w
 }
 
 func TestBottlenecksFollowHolders(t *testing.T) {
 	permits := func(client string, age time.Duration, n int) []LongHold {
-		return slices.Repeat([]LongHold{{Call: Call{Client: client, Key: "jobs", Kind: "permit", Count: 1, Age: age}}}, n)
+		return slices.Repeat([]LongHold{{Client: client, Key: "jobs", Kind: "permit", Count: 1, Age: age}}, n)
 	}
 	followers := waitFor("leader", "fenced", 21)
 	standbys := waitFor("nightly", "lock", 2)

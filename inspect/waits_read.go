@@ -116,7 +116,7 @@ func (r Reader) Announce(c report.Cycle, now int64) error {
 	const hint = "if one of these calls runs in a goroutine that its holder doesn't wait for, give it its own owner with WithOwner(context.WithoutCancel(ctx))"
 	r.Services.Log.ErrorContext(repeat.AtLine(w.Where), "holdfast: deadlock", "name", w.Name, "cycle", d.String(), "victim", victim, "hint", hint)
 	r.Services.EmitLater(DeadlockFound{
-		Subject:  hold.Subject{Name: w.Name, Kind: w.Kind, Permits: 1, Context: context.Background()},
+		Name: w.Name, Kind: w.Kind, Permits: 1, Context: context.Background(),
 		Deadlock: d,
 		Victim:   own == 0 && c[0].Waiter.Breakable,
 	})

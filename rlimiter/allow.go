@@ -76,7 +76,7 @@ func (a allowance) isRefusal() bool { return a.refusal >= codeBusyBase }
 func (l *Limiter) allow(ctx context.Context, site hold.CallSite, n int64, count int) (allowance, error) {
 	q := l.newAcquirer()
 	for {
-		attempt := &wait.Attempt{Class: wait.Class{Wanted: n}, Count: count}
+		attempt := &wait.Attempt{Wanted: n, Count: count}
 		op := q.Acquire(attempt)
 		op.Verb, op.Grants = "allow", true
 		reply, err := l.obj.Mutate(ctx, opAcquire, op)

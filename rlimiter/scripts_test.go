@@ -264,10 +264,10 @@ func TestOneOperationGrantsAndUndoesSeveralRequests(t *testing.T) {
 	t.Parallel()
 	b := newBench(t)
 	b.run(b.setRate("try", Config{Rate: 10, Interval: time.Hour}))
-	q, attempt := b.newAcquirer(), &wait.Attempt{Class: wait.Class{Wanted: 3}, Count: 5}
+	q, attempt := b.newAcquirer(), &wait.Attempt{Wanted: 3, Count: 5}
 	op := q.Acquire(attempt)
 	_, detail, _ := strings.Cut(b.Run(op.Verb, op.Args...), ":")
-	a, err := b.parseAnswer(numbered.Reply{Result: numbered.Result{Detail: detail}})
+	a, err := b.parseAnswer(numbered.Reply{Detail: detail})
 	require.NoError(t, err)
 	require.Equal(t, 3, a.granted)
 	require.Equal(t, time.Hour, b.result(a, 3).Busy.TTL.Round(10*time.Minute))

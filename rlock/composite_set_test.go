@@ -2,6 +2,7 @@ package rlock
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -111,10 +112,10 @@ func TestCompositeUnlocksDeepHoldsInReverseOrder(t *testing.T) {
 	}
 	for i, stack := range stacks {
 		innermost := stack[len(stack)-1].Context()
-		for level := len(stack) - 1; level >= 0; level-- {
-			require.NotZero(t, stack[level].ExpiresAt())
+		for _, s := range slices.Backward(stack) {
+			require.NotZero(t, s.ExpiresAt())
 			require.NoError(t, l.Unlock([]context.Context{roots[i], innermost}[i]))
-			require.Zero(t, stack[level].ExpiresAt())
+			require.Zero(t, s.ExpiresAt())
 		}
 	}
 }

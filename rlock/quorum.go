@@ -75,7 +75,7 @@ var _ Locker = (*QuorumLock)(nil)
 // if two locks share a client or are known to share a server, if locks is empty or has more than 10,000
 // elements, or if a lock is nil or has an invalid name.
 func Quorum(locks ...Locker) *QuorumLock {
-	l := &QuorumLock{composite: composite{need: len(locks)/2 + 1}, lease: lease.Max}
+	l := &QuorumLock{need: len(locks)/2 + 1, lease: lease.Max}
 	l.setMembers(locks)
 	if len(locks) == 0 {
 		l.err = errs.Invalid("a quorum lock has no members; pass one lock for each server")

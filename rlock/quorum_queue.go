@@ -63,7 +63,7 @@ type queuedCaller struct {
 // joinQueue adds a call to the queue for key. roundTrip is the current estimate for a majority.
 func joinQueue(ctx context.Context, key queueKey, roundTrip time.Duration, opts *hold.Options) *queuedCaller {
 	c := &queuedCaller{
-		Caller:   sched.Caller{Deadline: sched.DeadlineOf(ctx, time.Now(), opts.UseBy)},
+		Deadline: sched.DeadlineOf(ctx, time.Now(), opts.UseBy),
 		wake:     make(chan struct{}, 1),
 		callSite: opts.CallSite,
 	}

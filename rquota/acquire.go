@@ -67,7 +67,7 @@ func (q *Quota) await(ctx context.Context, costs []int64, caller object.Caller) 
 	defer svc.EndRequest()
 	charged, err := q.withOperations().Acquire(ctx, caller, wait.Request{
 		What: opAcquire, Key: q.obj.RedisKey(), Variant: q.describe(), Order: wait.Strict, Clients: q.clients(),
-		Class: wait.Class{Wanted: q.sizeOf(costs), Args: fmt.Sprint(costs)}, Blocking: true, IsCharge: true,
+		Wanted: q.sizeOf(costs), Args: fmt.Sprint(costs), Blocking: true, IsCharge: true,
 		Acquirer: &acquirer{quota: q, costs: costs},
 	})
 	if err != nil {

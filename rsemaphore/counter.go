@@ -182,7 +182,7 @@ func (s counter) request(n int64, options hold.Options, blocking bool) wait.Requ
 	r := wait.Request{
 		Key:      s.queueKey,
 		Clients:  s.clients(),
-		Class:    wait.Class{Wanted: n},
+		Wanted:   n,
 		Blocking: blocking && !options.WaitSet,
 		Wait:     options.Wait,
 	}

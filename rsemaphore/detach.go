@@ -69,7 +69,7 @@ func (e *Expirable) Resume(ctx context.Context, handle string, opts ...Option) (
 	var storedExpiry string
 	acquire := func() error {
 		finish := e.markReleasing(ctx, from) // the ID may be that of a permit this client holds
-		request := wait.Request{What: opResume, Class: wait.Class{Wanted: 1}, Wait: options.Wait, Acquirer: r}
+		request := wait.Request{What: opResume, Wanted: 1, Wait: options.Wait, Acquirer: r}
 		grant, err := e.obj.Acquire(ctx, object.Caller{}, request)
 		a.ids = []id{r.to}
 		a.sentAt = grant.SentAt

@@ -122,8 +122,7 @@ func connect(ctx context.Context, url string) (redis.UniversalClient, error) {
 	}
 	if err := rdb.Ping(ctx).Err(); err != nil {
 		code := exitUnavailable
-		var reply redis.Error
-		if errors.As(err, &reply) {
+		if _, ok := errors.AsType[redis.Error](err); ok {
 			code = exitDenied
 		}
 		return nil, errors.Join(exitError{code, fmt.Errorf("ping Redis: %w", err)}, rdb.Close())

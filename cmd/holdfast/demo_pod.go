@@ -150,8 +150,7 @@ func (d *demoPodRun) next(ctx context.Context) (string, error) {
 // nightly runs the nightly report, unless another pod is running it.
 func (d *demoPodRun) nightly(ctx context.Context) error {
 	hold, err := d.client.Lock("nightly-report").TryLock(ctx)
-	var taken *holdfast.NotAcquiredError
-	if errors.As(err, &taken) {
+	if _, ok := errors.AsType[*holdfast.NotAcquiredError](err); ok {
 		d.emit(podAside, "steps aside: it is taken")
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -164,8 +165,8 @@ func (w *work) runOperation(op operation) {
 		<-w.mended
 		w.take(op.again)
 	}
-	for i := len(w.holds) - 1; i >= 0; i-- {
-		w.unanswered(w.holds[i].Unlock(w.ctx)) // it may be lost, or released
+	for _, v := range slices.Backward(w.holds) {
+		w.unanswered(v.Unlock(w.ctx)) // it may be lost, or released
 	}
 }
 

@@ -1,6 +1,6 @@
 module github.com/holdfast-go/holdfast/integration/simulation
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/alicebob/miniredis/v2 v2.41.0
@@ -8,24 +8,21 @@ require (
 	github.com/holdfast-go/holdfast/integration v0.0.0
 	github.com/holdfast-go/holdfast/schedule v0.0.0
 	github.com/redis/go-redis/v9 v9.24.1
-	github.com/yuin/gopher-lua v1.1.1
-)
-
-require (
-	github.com/go-co-op/gocron/v2 v2.23.2 // indirect
-	github.com/jonboulle/clockwork v0.5.0 // indirect
-	github.com/netresearch/go-cron v0.19.0 // indirect
-	github.com/robfig/cron/v3 v3.0.1 // indirect
-	go.uber.org/goleak v1.3.0 // indirect
-	go.yaml.in/yaml/v3 v3.0.6 // indirect
+	github.com/stretchr/testify v1.12.1
+	github.com/yuin/gopher-lua v1.1.2
+	golang.org/x/sync v0.25.0
 )
 
 require (
 	github.com/anishathalye/porcupine v1.3.1 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
+	github.com/go-co-op/gocron/v2 v2.23.2 // indirect
 	github.com/google/uuid v1.6.0 // indirect
-	github.com/stretchr/testify v1.12.1
+	github.com/jonboulle/clockwork v0.5.0 // indirect
+	github.com/netresearch/go-cron v0.19.0 // indirect
+	github.com/robfig/cron/v3 v3.0.1 // indirect
 	go.uber.org/atomic v1.12.0 // indirect
-	golang.org/x/sync v0.25.0
-	golang.org/x/sys v0.50.0 // indirect
+	go.uber.org/goleak v1.3.0 // indirect
+	go.yaml.in/yaml/v3 v3.0.6 // indirect
+	golang.org/x/sys v0.51.0 // indirect
 )

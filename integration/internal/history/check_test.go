@@ -564,9 +564,9 @@ func anyHistory(r *rand.Rand, k Kind) []Op {
 func TestMinimumTime(t *testing.T) {
 	history := func(next int64, events ...Event) *History {
 		ops := calls(Lock, "n",
-			Op{Process: 1, Owner: "a", Call: Acquire, Start: 0, AtLeast: time.Second, Result: Result{End: 1, Outcome: Done}},
-			Op{Process: 1, Owner: "a", Call: Release, Start: 5, Hold: 1, Result: Result{End: 6, Outcome: Done}},
-			Op{Process: 2, Owner: "b", Call: Acquire, Start: 10, Result: Result{End: next, Outcome: Done}},
+			Op{Process: 1, Owner: "a", Call: Acquire, Start: 0, AtLeast: time.Second, End: 1, Outcome: Done},
+			Op{Process: 1, Owner: "a", Call: Release, Start: 5, Hold: 1, End: 6, Outcome: Done},
+			Op{Process: 2, Owner: "b", Call: Acquire, Start: 10, End: next, Outcome: Done},
 		)
 		return made(events, ops)
 	}

@@ -10,7 +10,7 @@ import (
 
 // did is one call of a synthetic history. from and to may be in any unit.
 func did(from, to int64, c Call, owner string, mods ...func(*Op)) Op {
-	op := Op{Process: 1, Name: "n", Call: c, Owner: owner, Start: from, Result: Result{End: to, Outcome: Done}}
+	op := Op{Process: 1, Name: "n", Call: c, Owner: owner, Start: from, End: to, Outcome: Done}
 	for _, m := range mods {
 		m(&op)
 	}

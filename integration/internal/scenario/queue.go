@@ -2,6 +2,7 @@ package scenario
 
 import (
 	"context"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -39,7 +40,7 @@ func (p Place) QueueNotesNoRefusal(t *testing.T) {
 				})
 			}()
 		}
-		for waiting := len(clients) - 1; waiting >= 0; waiting-- {
+		for waiting := range slices.Backward(clients) {
 			redistest.Receive(t, entered, kind+" is granted")
 			if waiting > 0 {
 				redistest.Eventually(t, func() bool {

@@ -89,7 +89,7 @@ type runner struct {
 func run(t *testing.T, w *workload) (h *history) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		r := &runner{World: bubble.New(t, 1), t: t, ctx: ctx, history: history{workload: w, ended: w.length + tail}}
+		r := &runner{World: bubble.New(t, 1), t: t, ctx: ctx, workload: w, ended: w.length + tail}
 		r.LoadScripts()
 		r.connect()
 		r.began = time.Now()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -69,8 +70,8 @@ func TestOrderedCallersOnSlowLinksAreNoVictims(t *testing.T) {
 				callers = append(callers, func(ctx context.Context) {
 					work := time.Duration(random.IntN(2500)) * time.Millisecond
 					f := func(context.Context) error { time.Sleep(work); completed.Add(1); return nil }
-					for n := len(levels) - 1; n >= 0; n-- {
-						if take, inner := levels[n][random.IntN(len(levels[n]))], f; random.IntN(2) == 0 {
+					for _, level := range slices.Backward(levels) {
+						if take, inner := level[random.IntN(len(level))], f; random.IntN(2) == 0 {
 							f = func(ctx context.Context) error { return take(ctx, c, inner) }
 						}
 					}

@@ -133,8 +133,8 @@ func (g *grant) ReportTo(r *report.Reporter) (report.LocalHold, bool) {
 func (g *grant) describe() report.LocalHold {
 	e := g.entry
 	return report.LocalHold{
-		LocalItem: report.LocalItem{ID: g.seq, Name: e.name, Key: e.id.key, Kind: g.kind.ID, Role: g.role, Since: g.since, Site: g.callSite},
-		HolderID:  g.holderID,
-		Owner:     g.scope.Owner,
+		ID: g.seq, Name: e.name, Key: e.id.key, Kind: g.kind.ID, Role: g.role, Since: g.since, Site: g.callSite,
+		HolderID: g.holderID,
+		Owner:    g.scope.Owner,
 	}
 }

@@ -44,7 +44,7 @@ type ticket struct {
 }
 
 func newTicket(w *waiter) *ticket {
-	return &ticket{TicketArgs: TicketArgs{Timeout: w.req.kind.Queue.TicketTimeout(w.req.maxWait)}, waiter: w}
+	return &ticket{Timeout: w.req.kind.Queue.TicketTimeout(w.req.maxWait), waiter: w}
 }
 
 func (t *ticket) String() string { return t.waiter.String() }

@@ -95,7 +95,7 @@ func (e *entry) enqueueLocked(now time.Time, req *request) *waiter {
 	} else {
 		l.work.Add(req.work)
 	}
-	w := &waiter{Caller: sched.Caller{Deadline: req.deadline}, req: *req, line: l, mode: waitTryOnce, firstAttempt: e.active.attempts + 1, done: make(chan struct{})}
+	w := &waiter{Deadline: req.deadline, req: *req, line: l, mode: waitTryOnce, firstAttempt: e.active.attempts + 1, done: make(chan struct{})}
 	if req.blocks {
 		w.mode = waitBlocking
 		w.blocker = e.blockerForLocked(req)

@@ -89,15 +89,16 @@ func (b Batch) build(limit int) []*pendingOp {
 		onCancel = Drop
 	}
 	for i, op := range operations {
-		ops[i] = &pendingOp{canceled: true, Operation: Operation{
-			Target: b.Target, Verb: op.Verb, Args: op.Args, Grants: op.Grants, RetriedWithin: op.RetriedWithin, OnCancel: onCancel,
+		ops[i] = &pendingOp{
+			canceled: true,
+			Target:   b.Target, Verb: op.Verb, Args: op.Args, Grants: op.Grants, RetriedWithin: op.RetriedWithin, OnCancel: onCancel,
 			OnLateResult: func(reply Reply) {
 				replies[i] = reply
 				if missing--; missing == 0 {
 					b.OnReplies(replies)
 				}
 			},
-		}}
+		}
 	}
 	return ops
 }

@@ -37,8 +37,8 @@ func TestBatchJoinsTheCommandThatSubmitsItAndRunsOnce(t *testing.T) {
 	own := n.Do(t.Context(), op)
 	require.EqualValues(t, 1, own.N)
 	require.Equal(t, []Reply{
-		{Result: Result{N: 11}, SentAt: own.SentAt, ServerTime: own.ServerTime},
-		{Result: Result{N: 111}, SentAt: own.SentAt, ServerTime: own.ServerTime},
+		{N: 11, SentAt: own.SentAt, ServerTime: own.ServerTime},
+		{N: 111, SentAt: own.SentAt, ServerTime: own.ServerTime},
 	}, redistest.Receive(t, replies, "the replies"))
 	require.EqualValues(t, 111, n.value())
 }

@@ -2,6 +2,7 @@ package numbered
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -92,9 +93,9 @@ func TestDuplicatesDoNotRunAgain(t *testing.T) {
 		{"in time again", inTime, [][]any{{"add", 9007199254740000}}, "9007199254740010", "9007199254740010"},
 	} {
 		sent = append(sent, b.command(i+1, c.endsIn, c.operations...))
-		for j := len(sent) - 1; j >= 0; j-- { // newest first
+		for j, s := range slices.Backward(sent) { // newest first
 			for range 2 {
-				number, results := b.run(sent[j])
+				number, results := b.run(s)
 				require.EqualValues(t, i+1, number)
 				require.Equal(t, c.answers, results, c.name)
 				require.Equal(t, c.value, b.value(), "after %q a duplicate of command %d changed it", c.name, j+1)

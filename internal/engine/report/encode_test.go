@@ -19,7 +19,7 @@ func (h heldFor) ReportHolds(s *Snapshot) bool {
 	for key, ages := range h {
 		for _, age := range ages {
 			id++
-			s.AddHold(LocalHold{LocalItem: LocalItem{ID: id, Name: key, Key: key, Kind: kindRead, Since: s.Now.Add(-age)}})
+			s.AddHold(LocalHold{ID: id, Name: key, Key: key, Kind: kindRead, Since: s.Now.Add(-age)})
 		}
 	}
 	return true

@@ -146,7 +146,7 @@ func (s *stock) perform(ops []numbered.Operation) (replies []numbered.Reply) {
 
 // request returns a blocking request for n permits.
 func (s *stock) request(n int64) Request {
-	return Request{Name: name, Key: name, Order: s.order, Clients: clients, Class: Class{Wanted: n}, Blocking: true, Sender: s, Acquirer: acquirer{s}}
+	return Request{Name: name, Key: name, Order: s.order, Clients: clients, Wanted: n, Blocking: true, Sender: s, Acquirer: acquirer{s}}
 }
 
 type acquirer struct{ stock *stock }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"sync"
 	"testing"
 
@@ -92,8 +93,8 @@ func (f *fakeTB) run(fn func()) (died bool) {
 
 // finish runs the cleanups, as the end of a test does.
 func (f *fakeTB) finish() {
-	for i := len(f.cleanups) - 1; i >= 0; i-- {
-		f.cleanups[i]()
+	for _, v := range slices.Backward(f.cleanups) {
+		v()
 	}
 }
 

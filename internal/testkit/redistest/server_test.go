@@ -95,7 +95,7 @@ func TestBadArgumentFailsWithTheServersMessage(t *testing.T) {
 func TestTakenPortIsNoticed(t *testing.T) {
 	other := Start(t)
 	// Another server on the port replies to PING, and must not be mistaken for ours.
-	s := &Server{bin: other.bin, dir: t.TempDir(), args: plainArgs(nil), reservation: reservation{port: other.port}}
+	s := &Server{bin: other.bin, dir: t.TempDir(), args: plainArgs(nil), port: other.port}
 	require.ErrorIs(t, s.launch(time.Now().Add(startTimeout)), errPortTaken)
 	require.NotZero(t, other.Pid())
 

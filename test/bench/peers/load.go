@@ -40,7 +40,7 @@ func compareUnderLoad(ctx context.Context, chosen []experiment, window time.Dura
 	defer link.Close()
 	link.SetLatency(linkDelay, linkDelay)
 
-	p := loadPage{page: page{Time: window}}
+	p := loadPage{Time: window}
 	if p.Server, err = serverVersion(ctx, srv.Addr()); err != nil {
 		return err
 	}

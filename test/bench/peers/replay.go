@@ -49,8 +49,10 @@ func planReplays(run string, window time.Duration) ([]replayJob, error) {
 // compareReplays runs the jobs and writes the page's section on Redisson. If out is empty, it prints the table instead.
 func compareReplays(ctx context.Context, jobs []replayJob, out string) error {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // this process only relays; see compareNames
-	p := replayPage{Redisson: redisson.Newest}
-	p.Time = jobs[0].Window
+	p := replayPage{
+		Redisson: redisson.Newest,
+		Time:     jobs[0].Window,
+	}
 	for _, on := range []topology{oneServer, withReplica} {
 		own := slices.DeleteFunc(slices.Clone(jobs), func(j replayJob) bool { return mixes[j.Mix].topology != on })
 		if len(own) == 0 {
