@@ -214,7 +214,6 @@ func TestOpenNamesWhatIsWrong(t *testing.T) {
 	}
 }
 
-// An invalid URL returns ErrInvalid without revealing the password.
 func TestOnlyASingleServerWithoutRestartPauseIsRedialed(t *testing.T) {
 	addr := fmt.Sprint("127.0.0.1:", redistest.ReservePort(t))
 	for url, isSingle := range map[string]bool{
@@ -241,6 +240,7 @@ func TestOnlyASingleServerWithoutRestartPauseIsRedialed(t *testing.T) {
 	}
 }
 
+// An invalid URL returns ErrInvalid without revealing the password.
 func TestOpenRejectsBadURLs(t *testing.T) {
 	t.Parallel()
 	for _, url := range badURLs {

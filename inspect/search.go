@@ -130,7 +130,7 @@ func unwrap(s string) string {
 
 // skipHelper returns key, or "" if it is a helper key.
 func skipHelper(key string) string {
-	for _, label := range []string{tokenPrefix, queuePrefix, "redisson_lock_timeout:", "redisson_unlock_latch:"} {
+	for _, label := range []string{tokenPrefix, queuePrefix, "redisson_lock_timeout:", "redisson_lock_alive:", "redisson_unlock_latch:"} {
 		if strings.HasPrefix(key, label) {
 			return ""
 		}

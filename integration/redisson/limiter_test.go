@@ -257,7 +257,7 @@ func TestLimiterStampsOfJava(t *testing.T) {
 }
 
 // Redisson 3.52.0 counts released permits as free but leaves their grant in the window, so they are freed again when it
-// expires. Redisson 4.8.0 and holdfast remove the grant, so the permits kept in an interval never exceed the rate.
+// expires. Later versions and holdfast remove the grant, so the permits kept in an interval never exceed the rate.
 func TestLimiterRelease(t *testing.T) {
 	const rate = 5
 	c, _ := connect(t)
@@ -289,7 +289,7 @@ func TestLimiterRelease(t *testing.T) {
 	})
 }
 
-// Redisson 4.8.0 and holdfast both release the oldest grants. Each can split a grant of the other, and both
+// The newest Redisson and holdfast both release the oldest grants. Each can split a grant of the other, and both
 // then count the same number of free permits.
 func TestLimiterReleaseOfBothSides(t *testing.T) {
 	const rate = 10
