@@ -96,9 +96,7 @@ func (t *tally) hasOwner(need int, ownID string) bool {
 // ownerOf returns the owner ID in <client id>:<owner id>:<number>. Only that part is the same on all servers.
 func ownerOf(holder string) string {
 	_, id, _ := strings.Cut(holder, ":")
-	if i := strings.LastIndexByte(id, ':'); i >= 0 {
-		return id[:i]
-	}
+	id, _, _ = strings.CutLast(id, ":")
 	return id
 }
 

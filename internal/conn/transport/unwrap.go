@@ -50,7 +50,7 @@ func embeddedClient(v reflect.Value) redis.UniversalClient {
 		if value.Kind() == reflect.Struct && value.CanAddr() {
 			value = value.Addr()
 		}
-		if c, ok := value.Interface().(redis.UniversalClient); ok {
+		if c, ok := reflect.TypeAssert[redis.UniversalClient](value); ok {
 			client, depth = c, len(field.Index)
 		}
 	}
