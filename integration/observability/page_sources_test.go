@@ -39,16 +39,17 @@ func addUnreportedLock(t *testing.T, srv *redistest.Server, name string) {
 	require.NoError(t, srv.Client(t, clienttest.NoTimeouts).Eval(t.Context(), script, []string{name}, redistest.Never.Milliseconds()).Err())
 }
 
-// openPageWithSlowScan shows 61 held locks, from a scan that is reused for about ten updates.
+// openPageWithSlowScan shows 61 held locks, from a scan that is reused for about seven updates. The scan has two
+// steps. Each counts for at most a second, so a slow machine can't make the scan exceed its time limit.
 func openPageWithSlowScan(t *testing.T, opts ...holdfast.Option) (*browser, *redistest.Server, *faultproxy.Proxy) {
 	srv := redistest.Start(t)
-	const otherData = `for i = 1, 6500 do redis.call('SET', 'other:' .. i, 'text') end return 1`
+	const otherData = `for i = 1, 1500 do redis.call('SET', 'other:' .. i, 'text') end return 1`
 	require.NoError(t, srv.Client(t, clienttest.NoTimeouts).Eval(t.Context(), otherData, nil).Err())
 	for i := range 61 {
 		addUnreportedLock(t, srv, fmt.Sprint("order:", i))
 	}
 	proxy := faultproxy.New(t, srv.Addr())
-	proxy.Add(faultproxy.Rule{Match: faultproxy.Cmd("scan"), Do: faultproxy.Delay(300 * time.Millisecond)})
+	proxy.Add(faultproxy.Rule{Match: faultproxy.Cmd("scan"), Do: faultproxy.Delay(750 * time.Millisecond)})
 	c, err := holdfast.Open("redis://"+proxy.Addr(), append(opts, quiet)...)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })

@@ -129,7 +129,9 @@ func runWithoutPermission(t *testing.T, what string, r permissions, lacks string
 		return
 	}
 	log := p.closeAndReadLog()
-	if err == nil { // a failure in the background shows only in the log
+	// A leader whose term has lapsed logs the denial and campaigns again. Without HDEL, it then finds both its holder IDs in the key.
+	hasCampaignedAgain := what == "Election" && lacks == "hdel" && errors.Is(err, holdfast.ErrInvalid)
+	if err == nil || hasCampaignedAgain { // a failure in the background shows only in the log
 		err = fmt.Errorf("%w: %s", holdfast.ErrDenied, log)
 	}
 	require.ErrorIs(t, err, holdfast.ErrDenied)
