@@ -136,7 +136,8 @@ func runWithoutPermission(t *testing.T, what string, r permissions, lacks string
 	}
 	require.ErrorIs(t, err, holdfast.ErrDenied)
 	require.NotErrorIs(t, err, holdfast.ErrNotAcquired)
-	require.Contains(t, strings.ToLower(err.Error()), lacks)
+	text := strings.ReplaceAll(err.Error(), strings.TrimSuffix(p.prefix, ":"), "") // the test's name has the permission too
+	require.Contains(t, strings.ToLower(text), lacks)
 	if lacks == "key" {
 		require.Contains(t, err.Error(), p.prefix, "the error names the keys")
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/holdfast-go/holdfast"
@@ -123,12 +124,12 @@ func (p *pair) election(ctx context.Context) error {
 		return nil
 	}
 	next := make(chan error, 1)
-	err := run(p.a, func(ctx context.Context, t relection.Term) error {
-		go func() {
-			<-leads
-			next <- run(p.b, func(context.Context, relection.Term) error { return over })
-		}()
+	startRival := sync.OnceFunc(func() { // after a stall, there can be a second term
 		close(leads)
+		go func() { next <- run(p.b, func(context.Context, relection.Term) error { return over }) }()
+	})
+	err := run(p.a, func(ctx context.Context, t relection.Term) error {
+		startRival()
 		if err := t.Proclaim(ctx, "here"); err != nil {
 			return err
 		}
