@@ -2,7 +2,7 @@
 # The last release, and how scripts/compat.sh and scripts/compare.sh build a commit. The caller sets root to the repository's root.
 
 # A full hash, so that it can be fetched.
-last_release=663566b7ac6ba1946889d72928c23d89a4d91ec4
+last_release=a73f538724d4fb5bd2811c7ffc22da67cabdc708
 # The format that the last release stores: the N of a file test/compat/testdata/formatN.go.
 last_format=7
 
