@@ -137,8 +137,8 @@ type Waiter struct {
 	Owner string
 	// Until is when the waiter's ticket expires, or zero if no expiry is stored.
 	Until time.Time
-	// Alive reports whether the waiter still counts. A holdfast waiter counts while its heartbeat is current.
-	// A Redisson waiter sends no heartbeat, and counts until its ticket expires.
+	// Alive reports whether the waiter still counts. A waiter counts while its heartbeat is current.
+	// Before 4.9.0, a Redisson waiter sends no heartbeat, and counts until its ticket expires.
 	Alive bool
 }
 

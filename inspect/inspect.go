@@ -70,7 +70,8 @@ func call(key string) script.Call {
 			queue + ":tickets",
 			keys.Private(key, "leader"),
 		},
-		suffixedPrefix(key), Limit, job.RecordKey(key), chans[0], chans[1], chans[2], chans[3],
+		suffixedPrefix(key), Limit, job.RecordKey(key), keys.Prefixed("redisson_lock_alive", key),
+		chans[0], chans[1], chans[2], chans[3],
 	)
 }
 

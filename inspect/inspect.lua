@@ -19,9 +19,10 @@
 -- ARGV[2]   limit     integer: maximum length of a list; the total sizes are returned too
 -- ARGV[3]   record    the key of a job's record, in the slot of KEYS[1]. It isn't in KEYS, because the ACL
 --                     permission for it is optional
--- ARGV[4]   channel   of a semaphore
--- ARGV[5]   channel   of a latch
--- ARGV[6..] channel   of other primitives
+-- ARGV[4]   shared    like alive, with the heartbeats of Redisson from 4.9.0 on. Its permission is optional too
+-- ARGV[5]   channel   of a semaphore
+-- ARGV[6]   channel   of a latch
+-- ARGV[7..] channel   of other primitives
 --
 -- Returns  a flat list of labels and values; labels that don't apply are omitted:
 --          now, type, ttl (ms, -1: none), text, quota (the string of one), fields (a flat list), len (their number),
@@ -33,7 +34,7 @@
 -- Writes   nothing      Publishes  nothing
 -- Repeat   safe: it only reads. The keys of read holds derive from the fields of the hash, so they
 --          can't be passed in KEYS. They are in the same slot as KEYS[1]
-local name, limit, record = KEYS[1], tonumber(ARGV[2]), ARGV[3]
+local name, limit, record, shared = KEYS[1], tonumber(ARGV[2]), ARGV[3], ARGV[4]
 local longest_quota = 4096 -- as in quota.go
 local longest_record = 65536 -- it contains a holder ID
 local time = redis.call('TIME')
@@ -175,11 +176,13 @@ if kind == 'hash' or kind == 'none' then
   end
   if typeOf(KEYS[3]) == 'list' then
     local kept, alive = typeOf(KEYS[4]) == 'zset', typeOf(KEYS[5]) == 'zset'
+    local is_known, is_allowed = pcall(redis.acl_check_cmd, 'ZCARD', shared) -- a refusal would be logged
+    local is_shared = (is_allowed or not is_known) and type(redis.pcall('ZCARD', shared)) == 'number'
     local queue = {}
     for _, owner in ipairs(redis.call('LRANGE', KEYS[3], 0, limit - 1)) do
       queue[#queue + 1] = owner
       queue[#queue + 1] = kept and redis.call('ZSCORE', KEYS[4], owner) or ''
-      queue[#queue + 1] = alive and redis.call('ZSCORE', KEYS[5], owner) or ''
+      queue[#queue + 1] = alive and redis.call('ZSCORE', KEYS[5], owner) or is_shared and redis.call('ZSCORE', shared, owner) or ''
     end
     put('waiting', redis.call('LLEN', KEYS[3]))
     put('queue', queue)
@@ -211,8 +214,8 @@ end
 -- Use pcall: the ACL user may lack the permission, and an old server may lack the command.
 local listen = {}
 for _, numbers in ipairs({
-  redis.pcall('PUBSUB', 'NUMSUB', unpack(ARGV, 4)),
-  redis.pcall('PUBSUB', 'SHARDNUMSUB', unpack(ARGV, 4)),
+  redis.pcall('PUBSUB', 'NUMSUB', unpack(ARGV, 5)),
+  redis.pcall('PUBSUB', 'SHARDNUMSUB', unpack(ARGV, 5)),
 }) do
   for i = 2, numbers.err and 0 or #numbers, 2 do
     listen[i / 2] = (listen[i / 2] or 0) + tonumber(numbers[i])

@@ -184,7 +184,7 @@ func TestInspectReadsRedisson(t *testing.T) {
 		"helpers of another type": {
 			keys: []string{
 				"hset @ " + java1 + " 1", "rpush redisson_lock_token:{@} 1", "set redisson_lock_queue:{@} 1", "set redisson_lock_timeout:{@} 1",
-				"set {@}:holdfast:alive 1", "set {@}:holdfast:writers 1", "set {@}:timeout 1", "rpush {@}:value 1", "set {@}:permits 1",
+				"set redisson_lock_alive:{@} 1", "set {@}:holdfast:alive 1", "set {@}:holdfast:writers 1", "set {@}:timeout 1", "rpush {@}:value 1", "set {@}:permits 1",
 			},
 			kind: holdfast.KindLock, summary: "lock, held by " + java1 + ", without expiry",
 		},

@@ -10,8 +10,8 @@
 --
 -- Returns  {1, now, subscribers}  removed; -1: PUBLISH was rejected
 --          {0, now}               the waiters had neither a ticket nor the lock
--- Writes   KEYS[1] if one of the waiters holds it; KEYS[2], KEYS[3], KEYS[4], where later tickets move up
--- Publishes  '0' to the next waiter, if one of these held the lock or was first in the queue of a free lock
+-- Writes   KEYS[1] if one of the waiters holds it; KEYS[2], KEYS[3], KEYS[4] and shared, where later tickets move up
+-- Publishes  '0' to the next waiter, if one of these held the lock or was first in the queue of a free lock; see notify_next
 -- Repeat   safe: a duplicate finds no ticket, and later holder IDs have larger sequence numbers
 local lock, holder, channel, current, tickets = KEYS[1], ARGV[1], ARGV[2], ARGV[3], read_tickets(4)
 local client = client_of(holder)

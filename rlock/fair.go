@@ -18,8 +18,8 @@ import (
 // of the time until that deadline.
 //
 // Waiters that die or are disconnected are skipped within 15 s, or within the timeout of holdfast.WithFairTimeout if
-// that is shorter. A disconnected waiter then rejoins at the end. A dead Redisson waiter is skipped when its entry in
-// the queue expires.
+// that is shorter. A disconnected waiter then rejoins at the end. A dead Redisson waiter is skipped after its
+// lockWatchdogTimeout or, before Redisson 4.9.0, when its entry in the queue expires.
 //
 // A Lock and a FairLock with the same name exclude each other, but the Lock ignores the FairLock's queue. The waiters
 // of each kind notice a release of the other kind only by polling. A [MultiLock] can starve if several of its members

@@ -22,21 +22,22 @@ const unit = time.Minute
 // fairBench is a test bench for a lock with a queue.
 type fairBench struct {
 	*scripttest.Scripts
-	kind                  *lock.Kind
-	queue, timeout, alive string
+	kind                          *lock.Kind
+	queue, timeout, alive, shared string
 }
 
 func newFairBench(t testing.TB) *fairBench {
 	b := &fairBench{Scripts: scripttest.NewScripts(t, redistest.For(t).Client(t)), kind: fairKind(5 * time.Minute)}
 	keys := queueKeys(b.Key)
 	b.queue, b.timeout, b.alive = keys[1], keys[2], keys[3]
+	b.shared = "redisson_lock_alive:{" + b.Key + "}"
 	b.Look = b.describe
 	return b
 }
 
 // describe returns the holder and its TTL, followed by the tickets and their expiry in units of unit,
-// rounded to 10. It checks that the list, the sorted set and the heartbeats have the same tickets.
-// Redisson's waiters have no heartbeats.
+// rounded to 10. It checks that the list, the sorted set and both keys of heartbeats have the same tickets.
+// Redisson's waiters have no heartbeats in our key.
 func (b *fairBench) describe() string {
 	b.T.Helper()
 	ctx := b.T.Context()
@@ -52,12 +53,18 @@ func (b *fairBench) describe() string {
 		require.Equal(b.T, owners[i], z.Member)
 		line = append(line, fmt.Sprintf("%s+%d", z.Member, time.UnixMilli(int64(z.Score)).Sub(now).Round(10*unit)/unit))
 	}
-	ours := slices.DeleteFunc(slices.Clone(owners), func(o string) bool { return strings.HasPrefix(o, "java") })
+	isJava := func(o string) bool { return strings.HasPrefix(o, "java") }
+	ours := slices.DeleteFunc(slices.Clone(owners), isJava)
 	live := b.Redis.ZRange(ctx, b.alive, 0, -1).Val()
 	require.Equal(b.T, slices.Sorted(slices.Values(ours)), slices.Sorted(slices.Values(live)))
+	shared := b.Redis.ZRange(ctx, b.shared, 0, -1).Val()
+	require.Subset(b.T, owners, shared)
+	require.ElementsMatch(b.T, ours, slices.DeleteFunc(shared, isJava))
 	if len(ours) > 0 {
 		last := time.UnixMilli(int64(kept[len(kept)-1].Score))
-		require.GreaterOrEqual(b.T, b.Redis.PTTL(ctx, b.alive).Val(), last.Sub(now), "the heartbeats must outlast the tickets")
+		for _, key := range []string{b.alive, b.shared} {
+			require.GreaterOrEqual(b.T, b.Redis.PTTL(ctx, key).Val(), last.Sub(now), "the heartbeats must outlast the tickets")
+		}
 	}
 	return strings.Join(line, " ")
 }
@@ -184,6 +191,82 @@ func TestFairAcquireRemovesDeadWaitersTogether(t *testing.T) {
 	}
 	b.Run(b.kind.Acquire, queueArgs("b:x:1", 10, 30*unit, 100*unit), time.Hour)
 	require.Equal(t, "h:x:1#1=30m0s | a:x:1+130 b:x:1+230", b.Look())
+}
+
+// addJava adds a waiter of Redisson, with the times until its ticket and its heartbeat expire. 0 is for no heartbeat.
+func (b *fairBench) addJava(ticket string, expiry, heartbeat time.Duration) {
+	b.T.Helper()
+	ctx := b.T.Context()
+	in := func(d time.Duration) redis.Z {
+		return redis.Z{Score: float64(b.Now().Add(d).UnixMilli()), Member: ticket}
+	}
+	require.NoError(b.T, b.Redis.RPush(ctx, b.queue, ticket).Err())
+	require.NoError(b.T, b.Redis.ZAdd(ctx, b.timeout, in(expiry)).Err())
+	if heartbeat != 0 {
+		require.NoError(b.T, b.Redis.ZAdd(ctx, b.shared, in(heartbeat)).Err())
+	}
+}
+
+func TestFairAcquireJudgesRedissonByItsHeartbeat(t *testing.T) {
+	t.Parallel()
+	b := newFairBench(t)
+	for name, tc := range map[string]struct {
+		expiry, heartbeat time.Duration
+		want              string
+	}{
+		"alive":                   {-m30, m30, "free | java:1+-30 a:x:1+30"},
+		"dead":                    {m30, -m30, "a:x:2#1=30m0s |"},
+		"alive, before 4.9.0":     {m30, 0, "free | java:1+30 a:x:1+60"},
+		"timed out, before 4.9.0": {-m30, 0, "a:x:2#1=30m0s |"},
+	} {
+		b.Clear()
+		b.addJava("java:1", tc.expiry, tc.heartbeat)
+		for range 2 {
+			b.Run(b.kind.Acquire, queueArgs("a:x:1", 2, m30, m30), m60)
+			require.Equal(t, tc.want, b.Look(), name)
+		}
+	}
+}
+
+// Nobody listens for java:2, so the waiter with the latest heartbeat is woken too.
+func TestFairReleaseWakesALiveRedissonWaiter(t *testing.T) {
+	t.Parallel()
+	b := newFairBench(t)
+	holder := as("h:x:1", 1, m30)
+	for name, release := range map[string]func(){
+		"release": func() { b.Run(b.kind.Release, holder, m60) },
+		"force":   func() { b.Run(b.kind.ForceRelease, force(holder.HolderID), m60) },
+	} {
+		b.Clear()
+		b.Run(b.kind.Acquire, holder, m60)
+		b.addJava("java:1", m30, -m30)
+		b.addJava("java:2", m60, m30)
+		b.addJava("java:3", m90, m60)
+		const prefix = "channel:"
+		sub := b.Redis.Subscribe(t.Context(), prefix+"java:1", prefix+"java:3", prefix+"end")
+		for range 3 {
+			_, err := sub.Receive(t.Context())
+			require.NoError(t, err)
+		}
+		release()
+		require.NoError(t, b.Redis.Publish(t.Context(), prefix+"end", "").Err())
+		for _, want := range []string{"java:3", "end"} {
+			require.Equal(t, prefix+want, redistest.Receive(t, sub.Channel(), "a message").Channel, name)
+		}
+		require.NoError(t, sub.Close())
+	}
+}
+
+// A heartbeat recreates Redisson's key, for example after the ACL has been changed to allow it.
+func TestFairHeartbeatGivesRedissonsKeyAnExpiry(t *testing.T) {
+	t.Parallel()
+	b := newFairBench(t)
+	b.Run(b.kind.Acquire, as("h:x:1", 1, m30), m60)
+	for seq := range 2 {
+		require.NoError(t, b.Redis.Del(t.Context(), b.shared).Err())
+		b.Run(b.kind.Acquire, queueArgs("a:x:1", 2+seq, m30, m90), m60)
+		require.Equal(t, "h:x:1#1=30m0s | a:x:1+120", b.Look())
+	}
 }
 
 // Redisson would remove a ticket that has expired, so the heartbeat of a live waiter postpones it and all later ones.

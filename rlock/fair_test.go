@@ -31,6 +31,7 @@ func newFairQueue(t testing.TB) *fairQueue {
 func (l *fairQueue) queue() string   { return "redisson_lock_queue:{" + l.name + "}" }
 func (l *fairQueue) timeout() string { return "redisson_lock_timeout:{" + l.name + "}" }
 func (l *fairQueue) alive() string   { return "{" + l.name + "}:holdfast:alive" }
+func (l *fairQueue) shared() string  { return "redisson_lock_alive:{" + l.name + "}" }
 
 // owners returns the waiters in queue order, as <client>:<owner> without the sequence number.
 func (l *fairQueue) owners() []string {
@@ -52,7 +53,7 @@ func (l *fairQueue) await(n int) {
 // gone reports whether all keys of the queue have been deleted.
 func (l *fairQueue) gone() bool {
 	l.t.Helper()
-	n, err := l.rdb.Exists(context.Background(), l.queue(), l.timeout(), l.alive()).Result()
+	n, err := l.rdb.Exists(context.Background(), l.queue(), l.timeout(), l.alive(), l.shared()).Result()
 	require.NoError(l.t, err)
 	return n == 0
 }
@@ -146,7 +147,7 @@ func TestWaiterRequeuesAfterLosingItsTicket(t *testing.T) {
 		o.wait(who, c.FairLock(l.name))
 		l.await(i + 1)
 	}
-	require.NoError(t, l.rdb.Del(t.Context(), l.queue(), l.timeout(), l.alive()).Err())
+	require.NoError(t, l.rdb.Del(t.Context(), l.queue(), l.timeout(), l.alive(), l.shared()).Err())
 	l.await(2)
 	require.NoError(t, h.Unlock(t.Context()))
 	o.wg.Wait()

@@ -9,7 +9,7 @@
 -- Returns  {1, now, subscribers}  released; -1: PUBLISH was rejected
 --          {0, now}               that holder no longer holds the lock; nothing was written
 --          {3, now}               the deadline has passed; nothing was written
--- Writes   KEYS[1]      Publishes  '0' to the next waiter, if the lock was released
+-- Writes   KEYS[1]      Publishes  '0' to the next waiter, if the lock was released; see notify_next
 -- Repeat   safe: see force.lua
 local lock, holder, channel = KEYS[1], ARGV[1], ARGV[2]
 

@@ -44,7 +44,7 @@ const maxQueueTTL = 3 * poll
 
 // queues matches the keys that store tickets. Tickets of a killed process, and tickets that a server restored, remain
 // until the next command or until they expire.
-var queues = regexp.MustCompile(`^(?:redisson_lock_(?:queue|timeout):\{(` + name + `)\}|\{(` + name + `)\}:holdfast:(?:alive|writers|readers))$`)
+var queues = regexp.MustCompile(`^(?:redisson_lock_(?:queue|timeout|alive):\{(` + name + `)\}|\{(` + name + `)\}:holdfast:(?:alive|writers|readers))$`)
 
 // queueOf returns the name of the lock whose queue a key is, or "".
 func queueOf(key string) string {

@@ -161,6 +161,38 @@ func TestACLReports(t *testing.T) {
 	require.NotContains(t, p.closeAndReadLog(), "refused")
 }
 
+// Redisson's heartbeats are optional. Without their key, a fair lock serves its queue and leaves no trace of a refusal,
+// if the server lets a script ask the ACL.
+func TestACLFairLockSharesHeartbeatsIfAllowed(t *testing.T) {
+	for name, optional := range map[string][]string{"denied": nil, "allowed": {"redisson_lock_alive:{app:*}"}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			fair, inspection := documented(t)["FairLock"], documented(t)["Inspect, Locks"]
+			p := newPair(t, permissions{slices.Concat(fair.keys, inspection.keys, optional), fair.channels, slices.Concat(fair.commands, inspection.commands)})
+			ctx, rdb, shared := bounded(t), redistest.For(t).Client(t), "redisson_lock_alive:{"+p.prefix+"n}"
+			h, err := p.a.FairLock("n").Lock(ctx)
+			require.NoError(t, err)
+			done := make(chan error, 1)
+			go func() { done <- p.b.FairLock("n").Do(ctx, func(context.Context) error { return nil }) }()
+			redistest.Eventually(t, func() bool {
+				i, err := p.a.Inspect(ctx, "n")
+				return err == nil && i.QueueLen == 1 && i.Queue[0].Alive
+			}, "the waiter is queued")
+			require.EqualValues(t, len(optional), rdb.ZCard(ctx, shared).Val())
+			require.NoError(t, h.Unlock(ctx))
+			require.NoError(t, redistest.Receive(t, done, "the waiter is served"))
+			require.Zero(t, rdb.Exists(ctx, shared).Val())
+			require.NoError(t, p.queue(ctx))
+
+			canAsk, err := rdb.Eval(ctx, "return redis.acl_check_cmd and 1 or 0", nil).Bool()
+			require.NoError(t, err)
+			refusals, err := rdb.Do(ctx, "acl", "log").Result()
+			require.NoError(t, err)
+			require.Equal(t, optional == nil && !canAsk, strings.Contains(fmt.Sprint(refusals), "redisson_lock_alive"), refusals)
+		})
+	}
+}
+
 // A script that is denied halfway is undone. Otherwise a lock without an expiry would be held forever.
 func TestACLPartialAcquireIsUndone(t *testing.T) {
 	all := documented(t)

@@ -67,7 +67,7 @@ func madeOf(key, name string) bool {
 		return true
 	}
 	return slices.Contains([]string{
-		"redisson_lock_token:" + wrapped, "redisson_lock_queue:" + wrapped, "redisson_lock_timeout:" + wrapped,
+		"redisson_lock_token:" + wrapped, "redisson_lock_queue:" + wrapped, "redisson_lock_timeout:" + wrapped, "redisson_lock_alive:" + wrapped,
 	}, key)
 }
 

@@ -32,6 +32,7 @@ func play(t *testing.T, name string, calls func(*stage)) record.Section {
 	t.Helper()
 	s := &stage{Scene: record.NewScene(t, redistest.For(t).Client(t))}
 	s.Anonymous = s.anonymous
+	s.Unrecorded = "redisson_lock_alive:{n}" // from 4.9.0 on; integration/redisson tests it
 	// The recordings have the default lease. Without reports, a slow run leaves the same keys.
 	s.client = clienttest.Connect(t, holdfast.WithLease(30*time.Second), holdfast.WithoutReports())
 	calls(s)

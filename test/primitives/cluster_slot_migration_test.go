@@ -67,7 +67,7 @@ func addFakeWaiters(t *testing.T, rdb redis.Cmdable, name string, helpers ...str
 }
 
 var (
-	fairHelpers = []string{"redisson_lock_queue", "redisson_lock_timeout", "holdfast:alive"}
+	fairHelpers = []string{"redisson_lock_queue", "redisson_lock_timeout", "redisson_lock_alive", "holdfast:alive"}
 	rwHelpers   = []string{"holdfast:writers", "holdfast:readers"}
 )
 
@@ -152,6 +152,26 @@ func TestNoWaiterLosesItsTicketWhileItsSlotMoves(t *testing.T) {
 	other := newClient(t, rdb).FairLock(t.Name())
 	err = duringMigration(t, cluster, t.Name(), func() error { _, err := other.TryLock(ctx); return err })
 	require.Equal(t, living, rdb.LRange(ctx, queue, 0, -1).Val(), "the call returned %v", err)
+	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
+}
+
+// Redisson's heartbeats aren't among a script's declared keys. A script must not take them for missing if only they have moved.
+func TestNoHeartbeatIsMissedWhileItsSlotMoves(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	cluster, ctx := redistest.StartCluster(t, 2), t.Context()
+	rdb := cluster.Client(t)
+	_, err := newClient(t, rdb).FairLock(t.Name()).Lock(ctx)
+	require.NoError(t, err)
+	made := addFakeWaiters(t, rdb, t.Name(), fairHelpers...)
+	queue, timeout, shared := made[0], made[1], made[2]
+	const java = "java:1" // its ticket has expired, but not its heartbeat
+	require.NoError(t, rdb.LPush(ctx, queue, java).Err())
+	require.NoError(t, rdb.ZAdd(ctx, timeout, redis.Z{Member: java, Score: 1}).Err())
+	require.NoError(t, rdb.ZAdd(ctx, shared, redis.Z{Member: java, Score: float64(time.Now().Add(redistest.Never).UnixMilli())}).Err())
+	other := newClient(t, rdb).FairLock(t.Name())
+	err = duringMigration(t, cluster, t.Name(), func() error { _, err := other.TryLock(ctx); return err }, shared)
+	require.Equal(t, java, rdb.LIndex(ctx, queue, 0).Val(), "the call returned %v", err)
 	require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -23,6 +24,7 @@ var sharings = map[string]func(n string, p pair){
 	"limit":          shareLimit,
 	"job":            shareJob,
 	"calendar":       shareCalendar,
+	"fair-queue":     shareFairQueue,
 }
 
 // shareGroup checks that both processes follow one plan.
@@ -47,6 +49,36 @@ func shareGroup(n string, p pair) {
 	p.meet(n)
 	leave()
 	is(<-left, context.Canceled)
+}
+
+// shareFairQueue checks that the waiters of both processes are served in turn. Each needs a heartbeat in the key that
+// both versions read.
+func shareFairQueue(n string, p pair) {
+	const waiters = 4
+	var first *holdfast.Hold
+	if p.me == "old" {
+		first = must(client.FairLock(n).Lock(ctx))
+	}
+	p.meet(n)
+	places := map[string]map[string]int{"old": {"first": 0, "third": 2}, "new": {"second": 1, "fourth": 3}}[p.me]
+	var served sync.WaitGroup
+	served.Go(func() {
+		together("waiter", places, func(_ string, place int) {
+			until(func() bool { return must(client.Inspect(ctx, n)).QueueLen == place })
+			ok(connect().FairLock(n).Do(ctx, func(context.Context) error {
+				equal("turn", must(rdb.Incr(ctx, "turns:"+n).Result()), int64(place+1))
+				return nil
+			}))
+		})
+	})
+	if first != nil {
+		until(func() bool { return must(client.Inspect(ctx, n)).QueueLen == waiters })
+		equal("heartbeats", must(rdb.ZCard(ctx, "{"+n+"}:holdfast:alive").Result()), waiters)
+		ok(first.Unlock(ctx))
+	}
+	served.Wait()
+	p.meet(n + " served")
+	equal("Redisson's heartbeats", must(rdb.ZCard(ctx, "redisson_lock_alive:{"+n+"}").Result()), 0)
 }
 
 // shareResults checks that what both processes are asked to do runs once.

@@ -25,6 +25,8 @@ type Scene struct {
 	// Anonymous replaces the values that vary between runs, such as client and thread IDs, with the placeholders
 	// used in the files.
 	Anonymous func(string) string
+	// Unrecorded is a key that is newer than the recordings, or empty. It isn't captured.
+	Unrecorded string
 
 	sub     *redis.PubSub
 	names   idNames
@@ -73,7 +75,7 @@ func (s *Scene) keys() (lines []string) {
 	require.NoError(s, err)
 	slices.Sort(all)
 	for _, key := range all {
-		if strings.HasPrefix(key, latchPrefix) {
+		if strings.HasPrefix(key, latchPrefix) || key == s.Unrecorded {
 			continue
 		}
 		kind, err := s.Redis.Type(s.Context(), key).Result()
