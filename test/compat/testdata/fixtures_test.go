@@ -99,7 +99,7 @@ func (f fixture) load(t *testing.T) {
 }
 
 // recordedStates is how many states each fixture has, so that none gets lost.
-var recordedStates = map[string]int{"format1": 24, "format2": 26, "format3": 31, "format4": 39, "format5": 43, "format6": 43, "format7": 44}
+var recordedStates = map[string]int{"format1": 24, "format2": 26, "format3": 31, "format4": 39, "format5": 43, "format6": 43, "format7": 44, "format8": 45}
 
 // Each file formatN.go has a fixture formatN.txt. The subtests share the program's variables, so none is parallel.
 func TestEveryFormatOpens(t *testing.T) {
