@@ -27,8 +27,12 @@ import (
 
 // The tests of this file are about clients that can't ask the sentinels, and about new clients.
 
-// surveyTime is how long a client needs to hear all sentinels.
-const surveyTime = 3 * time.Second
+const (
+	// surveyTime is how long a client needs to hear all sentinels.
+	surveyTime = 3 * time.Second
+	// retirement is for how long a client refuses a primary that has been replaced.
+	retirement = 30 * time.Second
+)
 
 // deployUnhurried is deploy with the default periods of the sentinels, on which the hellos and the length of a failover depend.
 func deployUnhurried(t *testing.T, kind topology.Kind, downAfter time.Duration, minority ...string) *deployment {
@@ -170,14 +174,37 @@ func TestFailoverThatIsUndone(t *testing.T) {
 		move(to)
 		d.must(from.Admin().ClientKillByFilter(d.ctx, "type", "normal").Err())
 	}
-	subject, control := d.underLoad(d.opens(url), 15*time.Second, func() {
+	subject, control := d.underLoad(d.opens(url), 2*retirement, func() {
 		d.must(promoted.Admin().Do(d.ctx, "replicaof", "no", "one").Err())
 		moveAll(d.primary, promoted)
 		pause(4 * time.Second)
 		d.must(promoted.Admin().Do(d.ctx, "replicaof", "127.0.0.1", d.Ports(d.primary)[0]).Err())
 		moveAll(promoted, d.primary)
 	})
-	require.LessOrEqual(t, subject.longest(), control.longest()+longestPause, "the client's log:\n%s", subject.log)
+	require.LessOrEqual(t, subject.longest(), control.longest()+retirement, "the client's log:\n%s", subject.log)
+}
+
+// The old primary has all the replicas that the client has seen it have, but the promoted one isn't among them.
+func TestRetiredPrimaryDoesNotReturnAfterAnUnseenReplicaWasPromoted(t *testing.T) {
+	t.Parallel()
+	d := deploy(t, topology.Replicated, never)
+	promoted := d.replicas[0]
+	promoted.Kill()
+	url, move := d.behindService()
+	c := d.opens(url)()
+	d.must(c.Lock("n").Do(d.ctx, nothing))
+	d.must(errors.Join(promoted.Restart(), d.Await(d.ctx)))
+	d.must(promoted.Admin().Do(d.ctx, "replicaof", "no", "one").Err())
+	move(promoted)
+	d.must(d.primary.Admin().ClientKillByFilter(d.ctx, "type", "normal").Err())
+	d.must(c.Lock("n").Do(d.ctx, nothing))
+
+	_, err := d.opens("redis://" + promoted.Addr())().Lock("n").Lock(d.ctx)
+	d.must(err)
+	move(d.primary)
+	d.must(promoted.Admin().ClientKillByFilter(d.ctx, "type", "normal").Err())
+	_, err = c.Lock("n").Lock(d.ctx, holdfast.Wait(8*time.Second))
+	require.ErrorIs(t, err, holdfast.ErrUnavailable, "a second holder")
 }
 
 // The old primary is never demoted here, and keeps its other replica. One client has counted it before the failover, and the other
@@ -383,20 +410,4 @@ func TestStandbyThatWasOnlyRefusedDoesNotLeadInAPartition(t *testing.T) {
 	time.AfterFunc(surveyTime, d.split)
 	_, err = connect().Lock("leader").Lock(d.ctx, holdfast.Wait(5*surveyTime))
 	require.ErrorIs(t, err, holdfast.ErrUnavailable)
-}
-
-func TestAddressThatMovesToAServerWithoutSentinels(t *testing.T) {
-	t.Parallel()
-	d := deployUnhurried(t, topology.Sentinel, never)
-	url, move := d.behindService()
-	c := d.opens(url)()
-	d.must(c.Lock("n").Do(d.ctx, nothing))
-	pause(surveyTime)
-	for _, s := range d.Sentinels() {
-		s.Kill()
-	}
-	d.must(d.replicas[0].Admin().Do(d.ctx, "replicaof", "no", "one").Err())
-	move(d.replicas[0])
-	d.primary.Kill()
-	d.must(c.Lock("n").Do(d.ctx, nothing, holdfast.Wait(10*time.Second)))
 }

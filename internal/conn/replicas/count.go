@@ -23,8 +23,6 @@ type Count struct {
 	History string
 	// FormerHistory is the replication ID that it continues, as a promoted replica does.
 	FormerHistory string
-	// Offset is how far the server has written. ForkOffset is the first offset that it doesn't share with FormerHistory.
-	Offset, ForkOffset int64
 	// Online is the replicas that have finished their first synchronization, in the order of their addresses.
 	Online []Replica
 	// Listed is how many replicas are connected, in any state.
@@ -56,8 +54,6 @@ func ParseCount(reply string) (c Count, ok bool) {
 	fields := info.Parse(reply)
 	c.IsPrimary, c.IsActiveReplica = fields["role"] == "master", fields["role"] == "active-replica"
 	c.History, c.FormerHistory = fields["master_replid"], fields["master_replid2"]
-	c.Offset, _ = fields.Int("master_repl_offset")     // a server without offsets has no ForkOffset either
-	c.ForkOffset, _ = fields.Int("second_repl_offset") // with 0, no retired primary returns early
 	listed, ok := fields["connected_slaves"]
 	c.Listed, _ = strconv.Atoi(listed) // 0 at worst makes a new client wait
 	for name, value := range fields {

@@ -17,8 +17,7 @@
 //   - The witnesses are the sentinels (sentinels.go), or the primaries of a cluster (cluster.go). A client that can't ask
 //     the sentinels listens to their hellos (hellos.go), if a survey has found any (survey.go).
 //   - The census compares a new client's count with the replicas that the witnesses know (census.go).
-//   - A retired primary is one whose successor is known, and that may still answer. It returns early if the failover
-//     is undone (retired.go).
+//   - A retired primary is one whose successor is known, and that may still answer (retired.go).
 //
 // # States
 //
@@ -46,9 +45,8 @@
 //   - Not waiting for renewals. A primary that is cut off would keep its holder alive.
 //   - Starting again from the count of a new primary. Some connections may still lead to the old primary.
 //   - Surveying only while the need is above 0. A failback would find the client without witnesses.
-//   - Letting a retired primary return when it has as many replicas as the need, or as the client has seen it have. The need may
-//     have been lowered for its successor, and the client may have started after the promoted replica had left.
-//   - Letting it return as soon as it lists the promoted replica. In a partition it does so for a minute.
+//   - Letting a retired primary return early when it seems to have its replicas back. The client may never have seen the promoted
+//     replica, two replicas can announce one address, and a primary that is cut off goes on listing its replicas.
 //   - Behind a plain address, trying a fresh connection, or asking the former replica. The address may move seconds later. The
 //     second would also send credentials to an address that a server announces.
 package replicas

@@ -77,7 +77,7 @@ func (q *Inquiry) JudgeHellos(now time.Time, heard Hellos, agreed Verdict) Judge
 		return nil
 	}
 	recent := heard.after(now.Add(-HelloTime))
-	if r.surveys.namesAnother(newest(recent), r.tenure.replicas) {
+	if r.surveys.namesAnother(newest(recent)) {
 		r.retireLocked(r.count.History, now)
 		return Always(Replaced)
 	}
@@ -97,9 +97,9 @@ func (q *Inquiry) JudgeHellos(now time.Time, heard Hellos, agreed Verdict) Judge
 
 // namesAnother reports whether h names a successor of the primary. The replicas' addresses alone won't do, because a replica may
 // announce a host name where a hello has an IP address.
-func (s *surveys) namesAnother(h Hello, replicas []string) bool {
+func (s *surveys) namesAnother(h Hello) bool {
 	if h.Sentinel == "" || h.Primary == s.named.Primary {
 		return false
 	}
-	return s.named.Sentinel != "" && h.Epoch > s.named.Epoch || slices.Contains(replicas, h.Primary)
+	return s.named.Sentinel != "" && h.Epoch > s.named.Epoch || slices.Contains(s.replicas, h.Primary)
 }

@@ -2,14 +2,12 @@ package replicas
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 )
-
-// forkOffset is the first offset of the old primary that the promoted replica has missed.
-const forkOffset = 101
 
 // follower returns a replica's line of INFO replication, without its name.
 func follower(host string, lag int) string {
@@ -27,12 +25,12 @@ func (b *bench) parsed(fields string, replicas ...string) *Count {
 	return &c
 }
 
-func (b *bench) oldPrimary(offset int, replicas ...string) *Count {
-	return b.parsed(fmt.Sprint("master_replid:first\nmaster_repl_offset:", offset), replicas...)
+func (b *bench) oldPrimary(replicas ...string) *Count {
+	return b.parsed("master_replid:first\nmaster_replid2:"+strings.Repeat("0", 40), replicas...)
 }
 
 func (b *bench) successor() *Count {
-	return b.parsed(fmt.Sprint("master_replid:second\nmaster_replid2:first\nsecond_repl_offset:", forkOffset))
+	return b.parsed("master_replid:second\nmaster_replid2:first\nsecond_repl_offset:101")
 }
 
 // followsSuccessor uses the successor, which has no replicas, until the need is 0.
@@ -51,46 +49,23 @@ func (b *bench) admission(c *Count) Admission {
 	return admission
 }
 
-func TestRetiredPrimaryReturnsWithItsEarlierNeed(t *testing.T) {
-	both := []string{follower("promoted", 1), follower("other", 0)}
-	b := newUncounted(t)
-	b.sees(b.oldPrimary(50, both...))
-	b.sees(b.oldPrimary(200, follower("other", 0)))
-	b.followsSuccessor()
-
-	b.pass(lagError - 1)
-	require.Equal(t, Retired, b.admission(b.oldPrimary(300, both...)), "those acknowledgments may precede the failover")
-	b.pass(1)
-	require.Equal(t, Outdated, b.admission(b.oldPrimary(300, both...)), "that grant has waited for no replica")
-	b.is(Steady, 2)
-	require.Equal(t, Admitted, b.admission(b.oldPrimary(300, both...)))
-
-	b.sees(b.successor())
-	require.Equal(t, Retired, b.admission(b.oldPrimary(300, both...)), "the successor is still a primary")
-}
-
-func TestRetiredPrimaryDoesNotReturnWhileItsSuccessorMayBeAPrimary(t *testing.T) {
+// In each case, the old primary seems to have all its replicas back while the promoted replica is still a primary.
+func TestRetiredPrimaryDoesNotReturnEarly(t *testing.T) {
 	promoted, other := follower("promoted", 0), follower("other", 0)
-	const synchronizing = "ip=promoted,port=1,state=wait_bgsave,offset=0,lag=0"
-	for name, test := range map[string]struct {
-		offset        int           // of the old primary's first count
-		rest          time.Duration // between that count and the successor's
-		before, after []string
-	}{
-		"only the other replica follows":      {50, 0, []string{promoted, other}, []string{other}},
-		"a third replica makes up the number": {50, 0, []string{promoted, other}, []string{other, follower("third", 0)}},
-		"the promoted one is cut off":         {50, 0, []string{promoted, other}, []string{follower("promoted", 2), other}},
-		"the promoted one synchronizes":       {50, 0, []string{promoted, other}, []string{synchronizing, other}},
-		"counted only after the failover":     {200, 0, []string{other}, []string{other}},
-		"the same, without a write":           {forkOffset - 1, 0, []string{other}, []string{other}},
-		"counted before it was online":        {50, 0, []string{synchronizing, other}, []string{other}},
-		"counted long before it joined":       {50, retirementTime, []string{other}, []string{other}},
+	for name, test := range map[string]struct{ before, after []string }{
+		"the promoted replica has joined an idle client's primary": {[]string{other}, []string{other}},
+		"two replicas announce one address":                        {[]string{other, other}, []string{other}},
+		"it has stalled, read old acknowledgments, and is cut off": {[]string{promoted}, []string{promoted}},
 	} {
-		b := newUncounted(t)
-		b.sees(b.oldPrimary(test.offset, test.before...))
-		b.pass(test.rest)
-		b.followsSuccessor()
-		b.pass(10 * time.Second)
-		require.Equal(t, Retired, b.admission(b.oldPrimary(300, test.after...)), name)
+		t.Run(name, func(t *testing.T) {
+			b := newUncounted(t)
+			b.sees(b.oldPrimary(test.before...))
+			b.pass(10 * time.Second)
+			b.followsSuccessor()
+			b.pass(3 * time.Second)
+			for range 2 { // the first grant could be outdated
+				require.Equal(t, Retired, b.admission(b.oldPrimary(test.after...)))
+			}
+		})
 	}
 }

@@ -57,7 +57,6 @@ type Rule struct {
 	probes   probes
 	relapses relapses
 	surveys  surveys
-	tenure   tenure
 	retired  retirement
 	// awaitsCensus means that no grant counts before a Census has ended.
 	awaitsCensus bool
@@ -146,9 +145,8 @@ func (r *Rule) onCountLocked(c Count) {
 	}
 	if c.History != previous.History {
 		r.surveys.onNewPrimary()
-		r.tenure = tenure{firstOffset: c.Offset}
 	}
-	r.tenure.note(&c)
+	r.surveys.noteReplicas(&c)
 	switch {
 	case r.state == Off:
 		r.countAt = c.AskedAt.Add(refusalInterval)

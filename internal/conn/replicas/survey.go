@@ -1,6 +1,7 @@
 package replicas
 
 import (
+	"slices"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/task"
@@ -28,11 +29,21 @@ type surveys struct {
 
 	// sentinels is the most that either of the last two has heard, because a partition may begin during one.
 	sentinels, lastHeard int
-	named                Hello // the newest hello while its replicas were all there, or zero
+	named                Hello    // the newest hello while its replicas were all there, or zero
+	replicas             []string // the addresses that it has listed
 }
 
 // onNewPrimary forgets the sentinels, because the address may have moved to a server that has none.
 func (s *surveys) onNewPrimary() { *s = surveys{isRunning: s.isRunning} }
+
+// noteReplicas keeps only the latest addresses, because replicas that restart as pods get new ones.
+func (s *surveys) noteReplicas(c *Count) {
+	for _, r := range c.Online {
+		if !slices.Contains(s.replicas, r.Addr) {
+			s.replicas = append(s.replicas[max(len(s.replicas)+1-maxSentinels, 0):], r.Addr)
+		}
+	}
+}
 
 // A Survey is a survey that the rule has asked for. The caller must call one of End, EndWith and Fail.
 type Survey struct {
