@@ -24,6 +24,7 @@ type batch struct {
 	isUrgent        bool
 	isInline        bool // see script.Call.Inline
 	isAside         bool // no call waits for it, so its reply is no progress: a wakeup, or a question about a restart
+	isQuestion      bool // it asks about a restart; see awaitsReplyLocked
 	hasShortTimeout bool // see script.Runner.WithShortTimeout
 	// canceled, unless it is nil, is closed when the caller no longer wants its commands to be sent.
 	canceled <-chan struct{}

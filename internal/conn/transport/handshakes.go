@@ -78,16 +78,28 @@ func (s *server) openSpare() {
 	})
 }
 
+// awaitsReplyLocked reports whether b is a question about a restart that waits until another batch has had a reply, and has
+// so freed a connection. In a stall, the question would take the spare connection, or add a handshake. With the stall timeout,
+// it costs neither.
+func (s *server) awaitsReplyLocked(now time.Time, b *batch) bool {
+	if !b.isQuestion || !s.conns.hasTLS || s.cfg.Timeouts.Stall > 0 {
+		return false
+	}
+	hasOthers := s.batches.inFlight() > 0 || s.batches.waiting() > len(s.batches.urgent)
+	return hasOthers && s.conns.silence(now) > now.Sub(b.queuedAt)
+}
+
 // scheduleHandshakeLocked decides and returns when a connection may be opened for b, which can also wait for one that is in
 // use. That may be in the past.
 func (s *server) scheduleHandshakeLocked(now time.Time, b *batch) time.Time {
 	h, c := &s.conns.handshakes, &s.batches.byClass[b.class]
 	// After the first reply that ends a stall, the estimate of the round trip would still look prompt, in every client at once.
 	isPrompt := h.isPrompt(max(s.conns.silence(now), c.latestRoundTrip))
+	isAlone := c.inFlight == 0 && !s.batches.hasQuestion // the connection of a question comes free too
 	switch {
 	case now.Before(h.settlesAt) && !b.mayOpen: // a renewal may have little of its lease left
 		return h.settlesAt
-	case isPrompt, b.hasShortTimeout, c.inFlight == 0:
+	case isPrompt, b.hasShortTimeout, isAlone:
 		h.slowAddAt = time.Time{}
 	case s.waitsOutStallLocked(now): // the end of a batch repeats this decision
 		h.slowAddAt = time.Time{}

@@ -18,9 +18,10 @@ const (
 
 // batches is the batches of one server.
 type batches struct {
-	urgent   []*batch // that wait for a connection
-	byClass  [classCount]classState
-	isPaused [2]bool // for each of the server's gates
+	urgent      []*batch // that wait for a connection
+	byClass     [classCount]classState
+	isPaused    [2]bool // for each of the server's gates
+	hasQuestion bool    // the question about a restart is in flight
 	// size is how many callers may share a batch. It is halved when a large batch times out: the retries of many clients
 	// would otherwise keep a server so busy that every command times out.
 	size int
@@ -207,6 +208,7 @@ func (s *server) startLocked(now time.Time, b *batch, r route) {
 		c.silentSince = now
 	}
 	c.inFlight++
+	s.batches.hasQuestion = s.batches.hasQuestion || b.isQuestion
 	c.callers += len(b.followers) + 1
 	b.route, b.sentAt = r, now
 	s.conns.take(b)
@@ -226,6 +228,7 @@ func (s *server) finish(b *batch) {
 	now, c := time.Now(), &s.batches.byClass[b.class]
 	c.callers -= len(b.followers) + 1
 	c.inFlight--
+	s.batches.hasQuestion = s.batches.hasQuestion && !b.isQuestion
 	if !b.isUrgent {
 		c.spaced--
 		s.resizeLocked(now, b)

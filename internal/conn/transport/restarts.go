@@ -209,7 +209,7 @@ func (s *server) stopAsking(isSettled bool) bool {
 func (t *Transport) askAlone(ctx context.Context, s *server) (isSettled bool) {
 	began := time.Now()
 	admission, err := t.ask(ctx, s, func(cmds []redis.Cmder) {
-		b := &batch{class: readOnly, isUrgent: true, isAside: true, mayOpen: true, needsNode: true, canceled: ctx.Done(), cmds: cmds}
+		b := &batch{class: readOnly, isUrgent: true, isAside: true, isQuestion: true, mayOpen: true, needsNode: true, canceled: ctx.Done(), cmds: cmds}
 		if s.conns.hasTLS { // or a stall would cost every idle holder a handshake
 			b.timeout = timeouts.DefaultStall
 		}

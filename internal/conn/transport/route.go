@@ -97,6 +97,9 @@ func (s *server) requestRouteLocked(now time.Time, b *batch, hasFollowers bool) 
 	if b.isInline { // it fails quickly, and looking at the pools would slow the fast path
 		return route{pool: mainPool, isSingle: true}, true
 	}
+	if s.awaitsReplyLocked(now, b) {
+		return route{}, false
+	}
 	free, ok := c.lookUnreserved(s.node)
 	if !ok {
 		return route{isSingle: maySingle && !hasFollowers}, true
