@@ -21,7 +21,7 @@ type Count struct {
 	IsActiveReplica bool
 	// History is the server's replication ID. A failover and a restart change it.
 	History string
-	// FormerHistory is the replication ID that it continues, as a promoted replica does.
+	// FormerHistory is the replication ID that it continues, as a promoted replica does. It is empty if there is none.
 	FormerHistory string
 	// Online is the replicas that have finished their first synchronization, in the order of their addresses.
 	Online []Replica
@@ -54,6 +54,9 @@ func ParseCount(reply string) (c Count, ok bool) {
 	fields := info.Parse(reply)
 	c.IsPrimary, c.IsActiveReplica = fields["role"] == "master", fields["role"] == "active-replica"
 	c.History, c.FormerHistory = fields["master_replid"], fields["master_replid2"]
+	if strings.Trim(c.FormerHistory, "0") == "" {
+		c.FormerHistory = ""
+	}
 	listed, ok := fields["connected_slaves"]
 	c.Listed, _ = strconv.Atoi(listed) // 0 at worst makes a new client wait
 	for name, value := range fields {

@@ -17,7 +17,8 @@
 //   - The witnesses are the sentinels (sentinels.go), or the primaries of a cluster (cluster.go). A client that can't ask
 //     the sentinels listens to their hellos (hellos.go), if a survey has found any (survey.go).
 //   - The census compares a new client's count with the replicas that the witnesses know (census.go).
-//   - A retired primary is one whose successor is known, and that may still answer (retired.go).
+//   - A retired primary is one whose successor is known, and that may still answer (retired.go). failback.go is
+//     about a client that has missed a failover.
 //
 // # States
 //

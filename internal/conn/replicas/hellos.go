@@ -73,6 +73,9 @@ func (q *Inquiry) JudgeHellos(now time.Time, heard Hellos, agreed Verdict) Judge
 	r.mu.Lock()
 	defer r.unlock()
 	sentinels := r.surveys.sentinels
+	if r.surveys.isRunning && r.surveys.failback.isSuspected(now) {
+		sentinels = max(sentinels, 1)
+	}
 	if sentinels == 0 || r.count.History == "" {
 		return nil
 	}
@@ -101,5 +104,6 @@ func (s *surveys) namesAnother(h Hello) bool {
 	if h.Sentinel == "" || h.Primary == s.named.Primary {
 		return false
 	}
-	return s.named.Sentinel != "" && h.Epoch > s.named.Epoch || slices.Contains(s.replicas, h.Primary)
+	isLater := s.named.Sentinel != "" && h.Epoch > s.named.Epoch
+	return isLater || slices.Contains(s.replicas, h.Primary) || s.failback.isShownBy(h)
 }

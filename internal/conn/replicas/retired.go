@@ -26,6 +26,8 @@ func (r *Rule) noteSuccessionLocked(c *Count) {
 		r.retireLocked(known.History, c.RepliedAt)
 	case c.History == known.FormerHistory && c.History != r.retired.history:
 		r.retireLocked(c.History, c.RepliedAt)
+	case c.FormerHistory != "" && r.followsRestLocked(c) && !c.AskedAt.Before(r.retired.until): // see failback.go
+		r.retireLocked(c.FormerHistory, c.RepliedAt)
 	}
 }
 

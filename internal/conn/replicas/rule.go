@@ -45,6 +45,7 @@ type Rule struct {
 	state  State
 	need   int
 	usedAt time.Time // of the latest Plan
+	wokeAt time.Time // of the latest Plan that has followed a rest
 
 	isHidden bool      // the server doesn't answer INFO
 	countAt  time.Time // when the next count is due
@@ -120,6 +121,9 @@ type Plan struct {
 func (r *Rule) Plan(now time.Time) Plan {
 	r.mu.Lock()
 	defer r.unlock()
+	if now.Sub(r.usedAt) >= restTime {
+		r.wokeAt = now
+	}
 	r.usedAt = now
 	reliesOnCounts := !r.isHidden && r.state != Off
 	isStale := r.state == Uncounted || now.Before(r.retired.until) || now.Sub(r.count.AskedAt) >= restTime
@@ -144,7 +148,7 @@ func (r *Rule) onCountLocked(c Count) {
 		r.countAt = c.AskedAt
 	}
 	if c.History != previous.History {
-		r.surveys.onNewPrimary()
+		r.surveys.onNewPrimary(r.suspectFailbackLocked(&c, &previous))
 	}
 	r.surveys.noteReplicas(&c)
 	switch {

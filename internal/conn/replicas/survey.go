@@ -31,10 +31,11 @@ type surveys struct {
 	sentinels, lastHeard int
 	named                Hello    // the newest hello while its replicas were all there, or zero
 	replicas             []string // the addresses that it has listed
+	failback             failback
 }
 
 // onNewPrimary forgets the sentinels, because the address may have moved to a server that has none.
-func (s *surveys) onNewPrimary() { *s = surveys{isRunning: s.isRunning} }
+func (s *surveys) onNewPrimary(f failback) { *s = surveys{isRunning: s.isRunning, failback: f} }
 
 // noteReplicas keeps only the latest addresses, because replicas that restart as pods get new ones.
 func (s *surveys) noteReplicas(c *Count) {
@@ -55,7 +56,8 @@ type Survey struct {
 // startSurveyLocked returns the survey that is due, or nil. A standby that is always refused needs one too.
 func (r *Rule) startSurveyLocked(now time.Time) *Survey {
 	s := &r.surveys
-	if s.isRunning || now.Before(s.at) || r.state != Steady {
+	isUrgent := r.state == Doubting && s.sentinels == 0 && s.failback.isSuspected(now)
+	if s.isRunning || now.Before(s.at) || r.state != Steady && !isUrgent {
 		return nil
 	}
 	s.isRunning, s.at = true, now.Add(surveyInterval)
