@@ -19,7 +19,7 @@ const (
 )
 
 // kind looks the table up in the database's catalog. It runs only after a write that changed
-// no row although the token was not stale. On MySQL, it must not run in a transaction; see mysql.go.
+// no row although the token was not stale. On MySQL, it opens the snapshot, so a transaction uses a savepoint if it can; see mysql.go.
 func (t *Table) kind(ctx context.Context, db DB) (tableKind, error) {
 	s := &statement{dialect: t.dialect}
 	switch t.dialect {
@@ -44,7 +44,7 @@ func (t *Table) kind(ctx context.Context, db DB) (tableKind, error) {
 		s.text(" AND event_object_table = ").param(t.name).text(" AND event_object_schema = ").mySQLSchema(t.schema).text(")")
 	}
 	var kind tableKind
-	if err := db.QueryRowContext(ctx, s.query.String(), s.args...).Scan(&kind); err != nil {
+	if err := s.scan(ctx, db, &kind); err != nil {
 		return triggered, t.wrapError(ctx, "look up the triggers of", err)
 	}
 	return kind, nil
@@ -66,7 +66,7 @@ func (t *Table) mayReadCatalog(ctx context.Context, db DB, tables, functions []s
 		s.text(" AND has_schema_privilege(to_regnamespace(quote_ident(").param(t.schema).text("::text))::oid, 'USAGE') IS TRUE")
 	}
 	s.text(" END")
-	err = db.QueryRowContext(ctx, s.query.String(), s.args...).Scan(&mayRead)
+	err = s.scan(ctx, db, &mayRead)
 	return mayRead, err
 }
 

@@ -33,7 +33,7 @@ func (t *Table) checkColumn(ctx context.Context, db DB, token int64) error {
 		return nil
 	}
 	largest, err := t.readLargestToken(ctx, db)
-	if isDeadlock(err) { // the transaction was rolled back, so the write would commit by itself
+	if mayBeDeadlock(err) { // a deadlock rolls the transaction back, so the write would commit by itself
 		return t.wrapError(ctx, "look up the fence column of", err)
 	}
 	if err != nil { // it is trusted; the write reports what is wrong with the database or the names
@@ -78,7 +78,7 @@ func (t *Table) readLargestToken(ctx context.Context, db DB) (int64, error) {
 	s.text(" FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type y ON y.oid = a.atttypid")
 	s.text(" WHERE a.attrelid = pg_catalog.to_regclass(").param(t.table).text("::text) AND a.attname = ").param(t.column.name).text("::text")
 	var columnType string
-	if err := db.QueryRowContext(ctx, s.query.String(), s.args...).Scan(&columnType); err != nil {
+	if err := s.scan(ctx, db, &columnType); err != nil {
 		return 0, err
 	}
 	return largestToken(columnType), nil

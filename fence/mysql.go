@@ -3,6 +3,7 @@ package fence
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"regexp"
 	"strings"
 )
@@ -17,8 +18,8 @@ var columnDefinition = regexp.MustCompile("(?m)^  (`\\w+`|\"\\w+\"|\\w+) " + `([
 // readLargestTokenOfMySQL implements readLargestToken.
 func (t *Table) readLargestTokenOfMySQL(ctx context.Context, db DB) (int64, error) {
 	var name, definition string
-	err := db.QueryRowContext(ctx, "SHOW CREATE TABLE "+t.table).Scan(&name, &definition)
-	if isDeadlock(err) {
+	err := new(statement).text("SHOW CREATE TABLE "+t.table).scan(ctx, db, &name, &definition)
+	if mayBeDeadlock(err) {
 		return 0, err
 	}
 	for _, match := range columnDefinition.FindAllStringSubmatch(definition, -1) {
@@ -42,7 +43,7 @@ func (t *Table) probeColumn(ctx context.Context, db DB) (int64, error) {
 	s.text(" UNION ALL SELECT 1, 9999999999999999 FROM holdfast_probe WHERE n = 0")
 	s.text(") SELECT token FROM holdfast_probe WHERE n = 1) AS converted")
 	var converted float64
-	switch err := db.QueryRowContext(ctx, s.query.String()).Scan(&converted); {
+	switch err := s.scan(ctx, db, &converted); {
 	case err != nil:
 		return 0, err
 	case converted < 1: // not a type for numbers
@@ -53,20 +54,29 @@ func (t *Table) probeColumn(ctx context.Context, db DB) (int64, error) {
 	return int64(min(converted, maxToken)), nil
 }
 
-// isDeadlock reports whether err is MySQL's ER_LOCK_DEADLOCK. It reads the text, because this module imports no driver.
-func isDeadlock(err error) bool {
-	return err != nil && strings.Contains(err.Error(), "Error 1213")
+// The errors of MySQL are recognized by their text, because this module imports no driver.
+const (
+	deadlock      = "Error 1213" // ER_LOCK_DEADLOCK
+	notPreparable = "Error 1295" // ER_UNSUPPORTED_PS
+)
+
+// mayBeDeadlock reports whether err is MySQL's deadlock, or hides an error that may be a deadlock.
+func mayBeDeadlock(err error) bool {
+	return errors.Is(err, errEmptyRow) || (err != nil && strings.Contains(err.Error(), deadlock))
 }
 
 const savepoint = "SAVEPOINT holdfast_fence"
 
 // inMySQLTransaction reports whether db is in a transaction of MySQL. MySQL has no variable for that, but outside a
-// transaction it forgets a savepoint at once.
+// transaction it forgets a savepoint at once. It also returns false if db prepares every statement, and so can't set a savepoint.
 func (t *Table) inMySQLTransaction(ctx context.Context, db DB) (bool, error) {
 	if _, isPool := db.(*sql.DB); isPool || t.dialect != MySQL {
 		return false, nil
 	}
 	if _, err := db.ExecContext(ctx, savepoint); err != nil {
+		if strings.Contains(err.Error(), notPreparable) {
+			return false, nil
+		}
 		return false, err
 	}
 	_, err := db.ExecContext(ctx, "RELEASE "+savepoint)

@@ -12,7 +12,9 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// DB executes statements. *sql.DB, *sql.Tx and *sql.Conn implement it, and [Pgx] adapts the types of pgx.
+// DB executes statements. *sql.DB, *sql.Tx and *sql.Conn implement it, and [Pgx] adapts the types of pgx. With sqlx, pass its
+// DB or Tx. With GORM, pass tx.Statement.ConnPool, also with PrepareStmt.
+//
 // In a transaction, the check protects the whole transaction if you roll back on [ErrStale].
 type DB interface {
 	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
@@ -38,11 +40,13 @@ type DB interface {
 //
 // The checks of a write don't abort the transaction, and on MySQL they don't open its snapshot. So a transaction
 // that starts with a write, such as [Table.Claim], reads everything that earlier holders of the row have committed.
-// There are two exceptions:
+// These are the exceptions:
 //   - Under REPEATABLE READ or SERIALIZABLE, Postgres takes the snapshot before a write waits for the row. If an earlier
 //     holder then commits, the write returns the database's serialization failure. Retry the transaction.
 //   - On MySQL, a write that inserts a row or changes no value reads the row after locking it. If the table is a view
 //     with a subquery, that read opens the snapshot. To lock several rows in one transaction, fence the underlying table.
+//   - MySQL can't prepare a savepoint. If a DB other than GORM's own prepares every statement, an Update that changes no
+//     value looks up the triggers instead, which opens the snapshot.
 //
 // A Table is safe for concurrent use.
 type Table struct {
@@ -288,7 +292,7 @@ func (t *Table) readFence(ctx context.Context, db DB, key any, lockClause string
 	s.text("SELECT " + t.fence + ", " + cmp.Or(t.holder, "NULL") + " FROM " + t.table + " WHERE " + t.key + " = ").param(key).text(lockClause)
 	var token sql.NullInt64
 	var by sql.NullString
-	err = db.QueryRowContext(ctx, s.query.String(), s.args...).Scan(&token, &by)
+	err = s.scan(ctx, db, &token, &by)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
 		return 0, "", fmt.Errorf("%w: %s = %v in %s", ErrNoRow, t.key, key, t.table)
@@ -324,11 +328,11 @@ func (t *Table) run(ctx context.Context, db DB, op operation, s *statement, toke
 		}
 		// Either the row changed between the two statements, or a trigger has handled the write.
 		// A retry is safe only in the first case.
-		switch inTransaction, err := t.inMySQLTransaction(ctx, db); {
+		switch inTransaction, err := t.inMySQLTransaction(ctx, unprepared(db)); {
 		case err != nil:
 			return t.wrapError(ctx, string(op), err)
 		case inTransaction:
-			if changed, err := t.writeOrUndo(ctx, db, op, s); err != nil || changed || unchanged {
+			if changed, err := t.writeOrUndo(ctx, unprepared(db), op, s); err != nil || changed || unchanged {
 				return err
 			}
 			return t.divertedError(op)

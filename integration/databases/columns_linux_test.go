@@ -67,12 +67,12 @@ func (s server) smallColumnsOfViews(t *testing.T) {
 			b := s.bank(t)
 			b.execute(t, `CREATE TABLE $.base (id INTEGER PRIMARY KEY, token `+columnType+`)`,
 				`CREATE VIEW $.renamed AS SELECT id, token AS fence FROM $.base`)
-			view := b.fenced(t, "renamed")
-			require.NoError(t, view.Put(t.Context(), s.db, 5, 1), "a token of Redisson fits")
-			err := view.Claim(t.Context(), s.db, clockToken, 1)
+			view, db := b.fenced(t, "renamed"), s.pool(t, s.db)
+			require.NoError(t, view.Put(t.Context(), db, 5, 1), "a token of Redisson fits")
+			err := view.Claim(t.Context(), db, clockToken, 1)
 			if isWide {
 				require.NoError(t, err)
-				requireStale(t, view.Claim(t.Context(), s.db, clockToken-1, 1), clockToken-1, clockToken)
+				requireStale(t, view.Claim(t.Context(), db, clockToken-1, 1), clockToken-1, clockToken)
 				return
 			}
 			require.ErrorIs(t, err, holdfast.ErrInvalid)
@@ -84,11 +84,14 @@ func (s server) smallColumnsOfViews(t *testing.T) {
 // SHOW CREATE TABLE is denied to a user who has privileges only on columns.
 func (s server) smallColumnWithColumnPrivileges(t *testing.T) {
 	b := s.bank(t)
-	b.execute(t, `ALTER TABLE $.accounts MODIFY fence FLOAT`, `CREATE USER narrow@localhost`,
-		`GRANT SELECT (id, fence), UPDATE (fence) ON $.accounts TO narrow@localhost`)
-	db, accounts := s.connectAs(t, "narrow"), b.fenced(t, "accounts")
-	require.NoError(t, accounts.Claim(t.Context(), db, 5, 1))
-	require.ErrorIs(t, accounts.Claim(t.Context(), db, clockToken, 1), holdfast.ErrInvalid)
+	b.execute(t, `ALTER TABLE $.accounts MODIFY fence FLOAT`, `CREATE USER $@localhost`,
+		`GRANT SELECT (id, fence), UPDATE (fence) ON $.accounts TO $@localhost`)
+	narrow := s.connectAs(t, b.schema)
+	for _, db := range []fence.DB{s.pool(t, narrow), s.begin(t, narrow, sql.LevelDefault)} {
+		accounts := b.fenced(t, "accounts")
+		require.NoError(t, accounts.Claim(t.Context(), db, 5, 1))
+		require.ErrorIs(t, accounts.Claim(t.Context(), db, clockToken, 1), holdfast.ErrInvalid)
+	}
 }
 
 // Settings of the session change how SHOW CREATE TABLE prints a column, and other text in it can look like one.

@@ -58,31 +58,52 @@ func TestFence(t *testing.T) {
 			t.Parallel()
 			s := d.start(t, home)
 			db := s.db
-			t.Run("Tokens", func(t *testing.T) { tokens(t, d.table(t, db, "a", "")) })
-			t.Run("Holders", func(t *testing.T) { holders(t, d.table(t, db, "b", "holder")) })
 			t.Run("Transaction", func(t *testing.T) { transaction(t, d.table(t, db, "c", "")) })
-			t.Run("AtOnce", func(t *testing.T) { atOnce(t, d.table(t, db, "d", "")) })
-			t.Run("InsertedDuringUpdate", func(t *testing.T) { insertedDuringUpdate(t, d.table(t, db, "e", "")) })
-			t.Run("DivertingTrigger", func(t *testing.T) { d.divertingTrigger(t, db) })
 			t.Run("SmallColumns", func(t *testing.T) { d.smallColumns(t, db) })
 			t.Run("MisspeltNames", func(t *testing.T) { d.misspeltNames(t, db) })
-			t.Run("SmallColumnsOfViews", s.smallColumnsOfViews)
-			t.Run("SeesEarlierHoldersCommit", s.seesEarlierHoldersCommit)
-			t.Run("TriggerRunsOnceInTransaction", s.triggerRunsOnceInTransaction)
-			t.Run("InsertedDuringTransaction", s.insertedDuringTransaction)
+			t.Run("WrappedPreparedStatements", s.wrappedPreparedStatements)
 			if d.dialect == fence.Postgres {
 				t.Run("Pgx", func(t *testing.T) { d.withPgx(t, db) })
-				t.Run("RepeatableReadFailsOnlyOnConflict", s.repeatableReadFailsOnlyOnConflict)
-				t.Run("HiddenCatalogAbortsNothing", s.hiddenCatalogAbortsNothing)
-				t.Run("ForbiddenSchemaIsReported", s.forbiddenSchemaIsReported)
 			} else {
-				t.Run("UnchangedRowOpensNoSnapshot", s.unchangedRowOpensNoSnapshot)
-				t.Run("SmallColumnWithColumnPrivileges", s.smallColumnWithColumnPrivileges)
 				t.Run("ColumnIsFoundInAnyQuoting", s.columnIsFoundInAnyQuoting)
-				t.Run("DeadlockIsReported", s.deadlockIsReported)
+			}
+			for name, library := range libraries {
+				s.library = library
+				t.Run(name, s.throughLibrary)
 			}
 		})
 	}
+}
+
+// throughLibrary runs the tests that call package fence through the server's library.
+func (s server) throughLibrary(t *testing.T) {
+	t.Run("Tokens", func(t *testing.T) { tokens(t, s.tableOnPool(t, newSchema(), "")) })
+	t.Run("Holders", func(t *testing.T) { holders(t, s.tableOnPool(t, newSchema(), "holder")) })
+	t.Run("AtOnce", func(t *testing.T) { atOnce(t, s.tableOnPool(t, newSchema(), "")) })
+	t.Run("InsertedDuringUpdate", func(t *testing.T) { insertedDuringUpdate(t, s.tableOnPool(t, newSchema(), "")) })
+	t.Run("DivertingTrigger", s.divertingTrigger)
+	t.Run("MissingTableIsReported", s.missingTableIsReported)
+	t.Run("SmallColumnsOfViews", s.smallColumnsOfViews)
+	t.Run("SeesEarlierHoldersCommit", s.seesEarlierHoldersCommit)
+	t.Run("TriggerRunsOnceInTransaction", s.triggerRunsOnceInTransaction)
+	t.Run("InsertedDuringTransaction", s.insertedDuringTransaction)
+	if s.dialect == fence.Postgres {
+		t.Run("RepeatableReadFailsOnlyOnConflict", s.repeatableReadFailsOnlyOnConflict)
+		t.Run("HiddenCatalogAbortsNothing", s.hiddenCatalogAbortsNothing)
+		t.Run("ForbiddenSchemaIsReported", s.forbiddenSchemaIsReported)
+	} else {
+		t.Run("UnchangedRowOpensNoSnapshot", s.unchangedRowOpensNoSnapshot)
+		t.Run("SmallColumnWithColumnPrivileges", s.smallColumnWithColumnPrivileges)
+		t.Run("DeadlockIsReported", s.deadlockIsReported)
+	}
+}
+
+// tableOnPool returns a table whose calls go through the server's library.
+func (s server) tableOnPool(t *testing.T, schema, holder string) table {
+	t.Helper()
+	x := s.table(t, s.db, schema, holder)
+	x.via = s.pool(t, s.db)
+	return x
 }
 
 func tokens(t *testing.T, x table) {

@@ -20,8 +20,14 @@ func (x table) execute(t *testing.T, statements ...string) {
 }
 
 // A trigger that diverts the write to another table runs once per call, although no row changes.
-func (d database) divertingTrigger(t *testing.T, db *sql.DB) {
-	x := d.table(t, db, "diverted", "")
+func (s server) divertingTrigger(t *testing.T) {
+	d, db := s.database, s.db
+	x := s.tableOnPool(t, "diverted", "")
+	drop := `DROP SCHEMA diverted`
+	if d.dialect == fence.Postgres {
+		drop += ` CASCADE`
+	}
+	defer x.execute(t, drop)
 	x.execute(t, `INSERT INTO TABLE (id, stock, fence) VALUES ('a', 100, 1)`)
 	_, err := db.ExecContext(t.Context(), `CREATE TABLE diverted.ledger (n INTEGER)`)
 	require.NoError(t, err)
@@ -36,7 +42,7 @@ func (d database) divertingTrigger(t *testing.T, db *sql.DB) {
 	conn, err := db.Conn(t.Context()) // unlike a pool, it could be in a transaction
 	require.NoError(t, err)
 	defer func() { require.NoError(t, conn.Close()) }()
-	for i, via := range []fence.DB{db, db, conn} {
+	for i, via := range []fence.DB{x.via, x.via, conn} {
 		token := int64(i + 1)
 		err := x.Update(t.Context(), via, token, "a", fence.Expr("stock", "stock - 10"))
 		var runs int64

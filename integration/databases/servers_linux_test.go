@@ -88,8 +88,9 @@ func (d database) home(t *testing.T) string {
 // server is a running database.
 type server struct {
 	database
-	db  *sql.DB // of the administrator
-	dir string
+	db      *sql.DB // of the administrator
+	dir     string
+	library library // through which the tests call package fence
 }
 
 // connectAs returns a pool of connections of a user who has no password.
@@ -139,5 +140,5 @@ func (d database) start(t *testing.T, home string) server {
 		defer cancel()
 		return db.PingContext(ctx) == nil
 	}, "%s doesn't reply", d.name)
-	return server{d, db, dir}
+	return server{d, db, dir, libraries["sql"]}
 }

@@ -21,11 +21,13 @@ type bank struct {
 	schema string
 }
 
-var banks atomic.Int64
+var schemas atomic.Int64
+
+func newSchema() string { return fmt.Sprint("schema", schemas.Add(1)) }
 
 func (s server) bank(t *testing.T) bank {
 	t.Helper()
-	b := bank{s, fmt.Sprint("bank", banks.Add(1))}
+	b := bank{s, newSchema()}
 	b.execute(t, `CREATE SCHEMA $`,
 		`CREATE TABLE $.accounts (id INTEGER PRIMARY KEY, balance INTEGER, fence BIGINT)`,
 		`CREATE TABLE $.ledger (amount INTEGER)`,
@@ -70,24 +72,11 @@ func (b bank) fenced(t *testing.T, name string) *fence.Table {
 	return table
 }
 
-// begin starts a transaction, which is rolled back when the test ends.
-func begin(t *testing.T, db *sql.DB, level sql.IsolationLevel) *sql.Tx {
-	t.Helper()
-	tx, err := db.BeginTx(context.WithoutCancel(t.Context()), &sql.TxOptions{Isolation: level})
-	require.NoError(t, err)
-	t.Cleanup(func() {
-		if err := tx.Rollback(); err != nil {
-			require.ErrorIs(t, err, sql.ErrTxDone)
-		}
-	})
-	return tx
-}
-
 // afterEarlierHolder runs write while an earlier holder has locked account 1. When write blocks, that holder commits
 // 100 to the ledger.
 func (b bank) afterEarlierHolder(t *testing.T, write func() error) error {
 	t.Helper()
-	earlier := begin(t, b.db, sql.LevelDefault)
+	earlier := b.begin(t, b.db, sql.LevelDefault)
 	b.executeIn(t, earlier, `UPDATE $.accounts SET fence = 2 WHERE id = 1`, `INSERT INTO $.ledger VALUES (100)`)
 	done := make(chan error, 1)
 	go func() { done <- write() }()
@@ -124,7 +113,7 @@ func (s server) seesEarlierHoldersCommit(t *testing.T) {
 		for call, write := range writes {
 			t.Run(name+"/"+call, func(t *testing.T) {
 				b := s.bank(t)
-				table, tx := b.fenced(t, name), begin(t, s.db, sql.LevelDefault)
+				table, tx := b.fenced(t, name), s.begin(t, s.db, sql.LevelDefault)
 				require.NoError(t, b.afterEarlierHolder(t, func() error { return write(t.Context(), table, tx, clockToken) }))
 				require.Equal(t, 100, b.sumOfLedger(t, tx))
 				require.NoError(t, tx.Commit())
@@ -140,7 +129,7 @@ func (s server) unchangedRowOpensNoSnapshot(t *testing.T) {
 		for call, write := range writes {
 			t.Run(name+"/"+call, func(t *testing.T) {
 				b := s.bank(t)
-				table, tx := b.fenced(t, name), begin(t, s.db, sql.LevelRepeatableRead)
+				table, tx := b.fenced(t, name), s.begin(t, s.db, sql.LevelRepeatableRead)
 				require.NoError(t, write(t.Context(), table, s.db, clockToken))
 				require.NoError(t, write(t.Context(), table, tx, clockToken))
 				b.execute(t, `INSERT INTO $.ledger VALUES (100)`)
@@ -169,8 +158,8 @@ func (s server) triggerRunsOnceInTransaction(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := s.bank(t)
 			b.divertToLedger(t)
-			table, tx := b.fenced(t, name), begin(t, s.db, sql.LevelRepeatableRead)
-			b.executeIn(t, tx, `SAVEPOINT own`, `INSERT INTO $.ledger VALUES (100)`)
+			table, tx := b.fenced(t, name), s.begin(t, s.db, sql.LevelRepeatableRead)
+			b.executeIn(t, unprepared(tx), `SAVEPOINT own`, `INSERT INTO $.ledger VALUES (100)`)
 			for token := 1; token <= 2; token++ {
 				err := table.Update(t.Context(), tx, int64(token), 1, fence.Expr("balance", "balance - 10"))
 				require.Equal(t, 100+token, b.sumOfLedger(t, tx))
@@ -180,7 +169,7 @@ func (s server) triggerRunsOnceInTransaction(t *testing.T) {
 					require.ErrorIs(t, err, holdfast.ErrUncertain)
 				}
 			}
-			b.executeIn(t, tx, `RELEASE SAVEPOINT own`)
+			b.executeIn(t, unprepared(tx), `RELEASE SAVEPOINT own`)
 			require.NoError(t, tx.Commit())
 			require.Equal(t, 102, b.sumOfLedger(t, s.db))
 		})
@@ -191,7 +180,7 @@ func (s server) triggerRunsOnceInTransaction(t *testing.T) {
 func (s server) insertedDuringTransaction(t *testing.T) {
 	for _, seen := range []string{"NULL", "1"} {
 		b := s.bank(t)
-		tx := begin(t, s.db, sql.LevelReadCommitted)
+		tx := s.begin(t, s.db, sql.LevelReadCommitted)
 		racing := &afterWrite{tx, func() { b.execute(t, `INSERT INTO $.accounts VALUES (2, 100, `+seen+`)`) }}
 		require.NoError(t, b.fenced(t, "accounts").Update(t.Context(), racing, 1, 2, fence.Expr("balance", "balance - 10")))
 		require.NoError(t, tx.Commit())
@@ -201,19 +190,24 @@ func (s server) insertedDuringTransaction(t *testing.T) {
 
 // A deadlock rolls back a transaction of MySQL. If the check of the column hid it, the write would commit by itself.
 func (s server) deadlockIsReported(t *testing.T) {
-	b := s.bank(t)
-	tx := begin(t, s.db, sql.LevelRepeatableRead)
+	require.ErrorContains(t, s.bank(t).claimInDeadlock(t, s.begin(t, s.db, sql.LevelRepeatableRead)), "Deadlock")
+}
+
+// claimInDeadlock returns the error of a first write whose check of the column deadlocks with a migration.
+func (b bank) claimInDeadlock(t *testing.T, tx fence.DB) error {
+	t.Helper()
 	b.executeIn(t, tx, `INSERT INTO $.ledger VALUES (100)`)
 	done := make(chan error, 1)
 	go func() { // locks the names in their order, so it holds accounts while it waits for ledger
-		_, err := s.db.ExecContext(t.Context(), b.text(`DROP TABLE $.accounts, $.ledger`))
+		_, err := b.db.ExecContext(t.Context(), b.text(`DROP TABLE $.accounts, $.ledger`))
 		done <- err
 	}()
 	redistest.Eventually(t, func() bool {
-		return b.number(t, s.db, `SELECT count(*) FROM information_schema.processlist WHERE state = 'Waiting for table metadata lock'`) > 0
+		return b.number(t, b.db, `SELECT count(*) FROM information_schema.processlist WHERE state = 'Waiting for table metadata lock'`) > 0
 	}, "the migration doesn't wait for the transaction")
-	require.ErrorContains(t, b.fenced(t, "simple").Claim(t.Context(), tx, clockToken, 1), "Deadlock")
+	err := b.fenced(t, "simple").Claim(t.Context(), tx, clockToken, 1)
 	require.NoError(t, redistest.Receive(t, done, "the migration"))
+	return err
 }
 
 // Postgres takes the snapshot before a write waits. It fails the transaction rather than let it miss the earlier holder's commit.
@@ -221,10 +215,10 @@ func (s server) repeatableReadFailsOnlyOnConflict(t *testing.T) {
 	for call, write := range writes {
 		t.Run(call, func(t *testing.T) {
 			b := s.bank(t)
-			table, tx := b.fenced(t, "accounts"), begin(t, s.db, sql.LevelRepeatableRead)
+			table, tx := b.fenced(t, "accounts"), s.begin(t, s.db, sql.LevelRepeatableRead)
 			require.ErrorContains(t, b.afterEarlierHolder(t, func() error { return write(t.Context(), table, tx, clockToken) }), "SQLSTATE 40001")
 
-			retry := begin(t, s.db, sql.LevelRepeatableRead)
+			retry := s.begin(t, s.db, sql.LevelRepeatableRead)
 			require.NoError(t, write(t.Context(), b.fenced(t, "accounts"), retry, clockToken))
 			require.Equal(t, 100, b.sumOfLedger(t, retry))
 			require.NoError(t, retry.Commit())
@@ -245,13 +239,13 @@ func (s server) hiddenCatalogAbortsNothing(t *testing.T) {
 			defer b.execute(t, `GRANT `+privilege+` TO PUBLIC`)
 			db := s.connectAs(t, b.schema)
 			for call, write := range writes {
-				tx := begin(t, db, sql.LevelRepeatableRead)
+				tx := s.begin(t, db, sql.LevelRepeatableRead)
 				require.NoError(t, write(t.Context(), b.fenced(t, "accounts"), tx, clockToken), call)
 				require.NoError(t, tx.Commit(), call)
 			}
 
 			b.divertToLedger(t)
-			tx := begin(t, db, sql.LevelRepeatableRead)
+			tx := s.begin(t, db, sql.LevelRepeatableRead)
 			require.ErrorIs(t, b.fenced(t, "accounts").Claim(t.Context(), tx, clockToken, 1), holdfast.ErrUncertain)
 			require.NoError(t, tx.Commit())
 			require.Equal(t, 1, b.sumOfLedger(t, s.db))
@@ -263,6 +257,6 @@ func (s server) hiddenCatalogAbortsNothing(t *testing.T) {
 func (s server) forbiddenSchemaIsReported(t *testing.T) {
 	b := s.bank(t)
 	b.execute(t, `CREATE ROLE $ LOGIN`)
-	tx := begin(t, s.connectAs(t, b.schema), sql.LevelDefault)
+	tx := s.begin(t, s.connectAs(t, b.schema), sql.LevelDefault)
 	require.ErrorContains(t, b.fenced(t, "accounts").Claim(t.Context(), tx, clockToken, 1), "permission denied for schema")
 }
