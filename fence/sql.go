@@ -42,11 +42,14 @@ type DB interface {
 // that starts with a write, such as [Table.Claim], reads everything that earlier holders of the row have committed.
 // These are the exceptions:
 //   - Under REPEATABLE READ or SERIALIZABLE, Postgres takes the snapshot before a write waits for the row. If an earlier
-//     holder then commits, the write returns the database's serialization failure. Retry the transaction.
+//     holder then commits, the write returns the database's serialization failure, 40001. Retry the transaction.
 //   - On MySQL, a write that inserts a row or changes no value reads the row after locking it. If the table is a view
 //     with a subquery, that read opens the snapshot. To lock several rows in one transaction, fence the underlying table.
 //   - MySQL can't prepare a savepoint. If a DB other than GORM's own prepares every statement, an Update that changes no
 //     value looks up the triggers instead, which opens the snapshot.
+//
+// With innodb_snapshot_isolation, MariaDB fails a write with error 1020 if the row has changed since the transaction's
+// snapshot. Like 40001, that error takes the place of [ErrStale]. Retry the transaction.
 //
 // A Table is safe for concurrent use.
 type Table struct {

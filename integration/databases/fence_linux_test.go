@@ -67,6 +67,9 @@ func TestFence(t *testing.T) {
 			} else {
 				t.Run("ColumnIsFoundInAnyQuoting", s.columnIsFoundInAnyQuoting)
 			}
+			if d.name == "mariadb" {
+				t.Run("SnapshotIsolationFailsOnlyOnConflict", s.snapshotIsolationFailsOnlyOnConflict)
+			}
 			for name, library := range libraries {
 				s.library = library
 				t.Run(name, s.throughLibrary)

@@ -226,6 +226,30 @@ func (s server) repeatableReadFailsOnlyOnConflict(t *testing.T) {
 	}
 }
 
+// With innodb_snapshot_isolation, MariaDB fails a write to a row that has changed since the transaction's snapshot.
+func (s server) snapshotIsolationFailsOnlyOnConflict(t *testing.T) {
+	begin := func(t *testing.T) txDB {
+		db := s.connectAs(t, "root")
+		_, err := db.ExecContext(t.Context(), `SET SESSION innodb_snapshot_isolation = ON`) // on the pool's only connection
+		require.NoError(t, err)
+		return s.begin(t, db, sql.LevelRepeatableRead)
+	}
+	for call, write := range writes {
+		t.Run(call, func(t *testing.T) {
+			b := s.bank(t)
+			table, tx := b.fenced(t, "accounts"), begin(t)
+			require.NoError(t, b.afterEarlierHolder(t, func() error { return write(t.Context(), table, tx, clockToken) }), "there is no snapshot yet")
+			require.NoError(t, tx.Commit())
+
+			tx = begin(t)
+			require.Equal(t, 100, b.sumOfLedger(t, tx)) // opens the snapshot
+			require.NoError(t, table.Claim(t.Context(), s.db, clockToken+1, 1))
+			require.ErrorContains(t, write(t.Context(), table, tx, clockToken), "Error 1020")
+			requireStale(t, write(t.Context(), table, begin(t), clockToken), clockToken, clockToken+1)
+		})
+	}
+}
+
 // In Postgres, a statement that is denied aborts the transaction.
 func (s server) hiddenCatalogAbortsNothing(t *testing.T) {
 	for _, privilege := range []string{
