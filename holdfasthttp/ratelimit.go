@@ -94,7 +94,7 @@ var policyName = regexp.MustCompile(`^[\w.-]{1,64}$`)
 // 20 hours for a Day and 27 days for a Month. The counts start at zero, also for changed limits. They are dropped when
 // Redis admits a request of the key, or has worked for ten minutes. They aren't added to the counts in Redis, but a check that
 // has timed out may still run there. The middleware keeps at most 100,000
-// counts, one for each key and limit. The requests of further keys pass.
+// counts, one for each key and limit. Beyond that, a new key evicts the least recently used key, whose counts start again at zero.
 //
 // Unless Redis has failed, each response lists the key's limits as in draft 12 of [RateLimit header fields for HTTP]:
 //

@@ -1,7 +1,7 @@
 package holdfasthttp
 
 import (
-	"maps"
+	"container/list"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -26,10 +26,17 @@ type localCounts struct {
 	isRunning atomic.Bool // a sweep is scheduled; written under mu. Otherwise there are no counts
 
 	mu           sync.Mutex
-	keys         map[string][]localWindow // by counter.id
+	keys         map[string]*list.Element // of byUse, by counter.id
+	byUse        list.List                // of localKey, the most recently used first
 	size         int                      // the number of windows in keys
 	failedAt     time.Time                // of the last check that failed
 	hasRecovered bool                     // Redis has admitted a request since failedAt
+}
+
+// localKey has a window for each limit of a key.
+type localKey struct {
+	id      string
+	windows []localWindow
 }
 
 // localWindow counts the requests of one key under one limit. Its times are relative to localCounts.origin.
@@ -60,7 +67,7 @@ func (w *localWindow) countAt(t time.Duration) *int64 {
 }
 
 // admit counts a request under all ceilings, or under none if one is reached. It then returns the time until all have
-// room. A key that doesn't fit in memory is admitted.
+// room.
 //
 // The request counts at its arrival, because the checks of many windows can wait for Redis and then fail together.
 func (c *localCounts) admit(id string, ceilings []ceiling.Ceiling, arrivedAt time.Time) (retryAfter time.Duration, isAdmitted bool) {
@@ -84,23 +91,33 @@ func (c *localCounts) admit(id string, ceilings []ceiling.Ceiling, arrivedAt tim
 	return 0, true
 }
 
-// windowsLocked returns the windows of a key, which it adds if necessary. It returns none if they don't fit.
+// windowsLocked returns the windows of a key, which it adds if necessary. It makes room by evicting the least recently
+// used keys, so a key that floods keeps its counts.
 func (c *localCounts) windowsLocked(id string, ceilings []ceiling.Ceiling) []localWindow {
-	windows, isKnown := c.keys[id]
-	if isKnown || c.size+len(ceilings) > maxLocalWindows {
-		return windows
+	if e, isKnown := c.keys[id]; isKnown {
+		c.byUse.MoveToFront(e)
+		return e.Value.(localKey).windows
+	}
+	for c.size > 0 && c.size+len(ceilings) > maxLocalWindows {
+		c.removeLocked(c.byUse.Back())
 	}
 	if !c.isRunning.Swap(true) {
-		c.keys = make(map[string][]localWindow)
+		c.keys = make(map[string]*list.Element)
 		time.AfterFunc(sweepInterval, c.sweep)
 	}
-	windows = make([]localWindow, len(ceilings))
+	windows := make([]localWindow, len(ceilings))
 	for i := range windows {
 		windows[i].Ceiling = ceilings[i]
 	}
-	c.keys[id] = windows
+	c.keys[id] = c.byUse.PushFront(localKey{id, windows})
 	c.size += len(windows)
 	return windows
+}
+
+func (c *localCounts) removeLocked(e *list.Element) {
+	key := c.byUse.Remove(e).(localKey)
+	c.size -= len(key.windows)
+	delete(c.keys, key.id)
 }
 
 // drop forgets the counts of a key whose request Redis has admitted. A refusal doesn't show that Redis works again,
@@ -112,8 +129,9 @@ func (c *localCounts) drop(id string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.hasRecovered = true
-	c.size -= len(c.keys[id])
-	delete(c.keys, id)
+	if e, isKnown := c.keys[id]; isKnown {
+		c.removeLocked(e)
+	}
 }
 
 // sweep frees the keys whose windows have ended, and all keys after the outage. It runs again while any are left.
@@ -122,13 +140,11 @@ func (c *localCounts) sweep() {
 	defer c.mu.Unlock()
 	now := time.Since(c.origin)
 	isOver := c.hasRecovered && time.Since(c.failedAt) >= outageEnd
-	maps.DeleteFunc(c.keys, func(_ string, windows []localWindow) bool {
-		isNeeded := !isOver && slices.ContainsFunc(windows, func(w localWindow) bool { return w.end > now })
-		if !isNeeded {
-			c.size -= len(windows)
+	for _, e := range c.keys {
+		if isOver || !slices.ContainsFunc(e.Value.(localKey).windows, func(w localWindow) bool { return w.end > now }) {
+			c.removeLocked(e)
 		}
-		return !isNeeded
-	})
+	}
 	if len(c.keys) > 0 {
 		time.AfterFunc(sweepInterval, c.sweep)
 		return

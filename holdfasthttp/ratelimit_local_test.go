@@ -1,6 +1,7 @@
 package holdfasthttp
 
 import (
+	"slices"
 	"strconv"
 	"testing"
 	"testing/synctest"
@@ -35,25 +36,70 @@ func TestLateCheckCountsInTheWindowOfItsArrival(t *testing.T) {
 	})
 }
 
-func TestKeyThatDoesNotFitPassesUntilThereIsRoom(t *testing.T) {
+func TestNewKeyIsLimitedWhileTheTableIsFull(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const month = 27 * 24 * time.Hour
+		c := &localCounts{origin: time.Now()}
+		for i := range maxLocalWindows {
+			c.admit(strconv.Itoa(i), []ceiling.Ceiling{{Amount: 1, Period: month}}, time.Now())
+		}
+		for i := range 3 { // Redis works again, but fails too often for the outage to end
+			c.drop("another")
+			time.Sleep(outageEnd - time.Minute)
+			synctest.Wait()
+			require.Equal(t, 1, admitted(c, "new"+strconv.Itoa(i), month, time.Now()))
+			require.Len(t, c.keys, maxLocalWindows, "one key was evicted")
+		}
+	})
+}
+
+func TestEvictionKeepsTheBoundAndRefusesNoKeyWithinItsLimits(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := &localCounts{origin: time.Now()}
-		require.Equal(t, 1, admitted(c, "first", time.Hour, time.Now()))
-		for i := range maxLocalWindows {
-			c.admit(strconv.Itoa(i), []ceiling.Ceiling{{Amount: 1, Period: time.Second}}, time.Now())
+		ceilings := slices.Repeat([]ceiling.Ceiling{{Amount: 2, Period: time.Hour}}, 5)
+		for range 2 {
+			for i := range maxLocalWindows {
+				_, isAdmitted := c.admit(strconv.Itoa(i), ceilings[:1+i%len(ceilings)], time.Now())
+				require.True(t, isAdmitted)
+				require.LessOrEqual(t, c.size, maxLocalWindows)
+			}
 		}
-		require.Len(t, c.keys, maxLocalWindows)
-		require.Equal(t, 3, admitted(c, "late", time.Hour, time.Now()))
+		size := 0
+		for _, e := range c.keys {
+			size += len(e.Value.(localKey).windows)
+		}
+		require.Equal(t, size, c.size)
+		require.Len(t, c.keys, c.byUse.Len())
+		require.Greater(t, size, maxLocalWindows-len(ceilings), "only as many keys as necessary are evicted")
+	})
+}
 
-		c.drop("0")
-		require.Equal(t, 1, admitted(c, "late", time.Hour, time.Now()))
-		require.Equal(t, 3, admitted(c, "later", time.Hour, time.Now()))
+func TestFloodingKeyIsNotEvicted(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := &localCounts{origin: time.Now()}
+		require.Equal(t, 1, admitted(c, "flood", time.Hour, time.Now()))
+		for i := range 2 * maxLocalWindows {
+			admitted(c, strconv.Itoa(i), time.Hour, time.Now())
+			if i%(maxLocalWindows/2) == 0 {
+				require.Zero(t, admitted(c, "flood", time.Hour, time.Now()))
+			}
+		}
+	})
+}
 
+func TestSweepFreesOnlyTheWindowsThatHaveEnded(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := &localCounts{origin: time.Now()}
+		require.Equal(t, 1, admitted(c, "hourly", time.Hour, time.Now()))
+		require.Equal(t, 1, admitted(c, "brief", time.Second, time.Now()))
 		time.Sleep(sweepInterval)
 		synctest.Wait()
-		require.Equal(t, 1, admitted(c, "later", time.Hour, time.Now()))
-		require.Zero(t, admitted(c, "first", time.Hour, time.Now()))
+		require.Equal(t, 1, c.size)
+		require.Zero(t, admitted(c, "hourly", time.Hour, time.Now()))
 	})
 }
 
