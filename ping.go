@@ -71,7 +71,8 @@ func (c *Client) Ping(ctx context.Context) error {
 //   - persistence: whether the append-only file is on, and synced to disk. The check also warns if INFO is denied, which
 //     hides restarts and evictions from the client.
 //   - replicas: whether locks wait for the replicas, whether one is silent or far away, and whether the user has the
-//     permissions for that.
+//     permissions for that. The check also warns if a primary has replica-read-only off. It doesn't read the settings of
+//     the replicas.
 //   - pubsub: whether a test message arrives.
 //   - round-trip: how long a reply takes. The check warns if replies take more than a thirtieth of the command timeout,
 //     or more than 300 ms. It fails if a reply takes so long that the client counts Redis as unavailable. That limit

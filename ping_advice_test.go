@@ -97,6 +97,37 @@ func TestDiagnoseAdvisesINFOOnlyForAMissingPermission(t *testing.T) {
 	require.Contains(t, diagnose(t, clienttest.New(t, node.Client(t, asUser)))["eviction"].Advice, "allow this user INFO")
 }
 
+// The primary's own setting counts, because a failover makes the primary a replica.
+func TestDiagnoseWarnsOfAPrimaryThatWouldBeAWritableReplica(t *testing.T) {
+	t.Parallel()
+	srv := redistest.Start(t)
+	c := clienttest.New(t, srv.Client(t))
+	require.Equal(t, holdfast.Check{Name: "replicas", Status: holdfast.CheckOK, Detail: "none connected"}, diagnose(t, c)["replicas"])
+
+	require.NoError(t, srv.Client(t).ConfigSet(t.Context(), "replica-read-only", "no").Err())
+	for _, c := range []*holdfast.Client{c, clienttest.New(t, srv.Client(t), holdfast.WithoutReplicas())} {
+		got := diagnose(t, c)["replicas"]
+		require.Equal(t, holdfast.CheckWarning, got.Status, got.Detail)
+		require.Contains(t, got.Advice, "set replica-read-only yes")
+		require.NoError(t, c.Ping(t.Context()))
+	}
+}
+
+func TestDiagnoseSaysThatReplicaReadOnlyIsUnknownWithoutCONFIG(t *testing.T) {
+	t.Parallel()
+	managed, srv := redistest.Start(t, "--rename-command", "CONFIG", ""), redistest.Start(t)
+	setUser(t, srv, "+@all", "&*", "-config")
+	for advice, rdb := range map[string]*redis.Client{
+		"check it with CONFIG GET replica-read-only":                                managed.Client(t),
+		"allow this user CONFIG GET, or check it with CONFIG GET replica-read-only": srv.Client(t, asUser),
+	} {
+		got := diagnose(t, clienttest.New(t, rdb))["replicas"]
+		require.Equal(t, holdfast.CheckOK, got.Status, got.Detail)
+		require.Contains(t, got.Detail, "replica-read-only is unknown")
+		require.Equal(t, advice, got.Advice)
+	}
+}
+
 func TestDiagnoseAdvisesCONFIGOnlyForAMissingPermission(t *testing.T) {
 	t.Parallel()
 	managed := redistest.Start(t, "--appendonly", "yes", "--rename-command", "CONFIG", "")

@@ -76,7 +76,7 @@ func TestACLDefaultForReplicas(t *testing.T) {
 					want = holdfast.CheckSkipped
 				}
 				require.Equal(t, want, check.Status)
-				require.Equal(t, c.advice, check.Advice)
+				require.Equal(t, c.advice+"; allow this user CONFIG GET, or check it with CONFIG GET replica-read-only", check.Advice)
 			}
 			require.NoError(t, client.Close())
 			require.Equal(t, c.warns, strings.Contains(log.String(), "can't wait for replicas"), log.String())

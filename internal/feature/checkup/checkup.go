@@ -161,7 +161,7 @@ func (c checkup) checkPrimary(ctx context.Context, key string) (found []Check) {
 	if c.thorough {
 		found = append(found, passed(Connection, "Redis replies"), c.withStallAdvice(checkTLS(options)), c.checkPersistence(ctx, node, srv))
 		if lockErr == nil {
-			found = append(found, c.checkReplicas(ctx, node, key, srv))
+			found = append(found, c.withReadOnlySetting(ctx, node, c.checkReplicas(ctx, node, key, srv)))
 		}
 	}
 	return found

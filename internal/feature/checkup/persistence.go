@@ -32,9 +32,7 @@ func (c checkup) checkAppendOnlyFile(ctx context.Context, node redis.UniversalCl
 		return advised(Persistence, "the append-only file is off, so a restart can lose "+atRisk, "set appendonly yes")
 	}
 	// INFO doesn't report these settings. If CONFIG is refused, as is common, the result says that they are unknown.
-	config, err := query(ctx, c, func(ctx context.Context) (map[string]string, error) {
-		return transport.Send(ctx, node, func(to redis.Cmdable) *redis.MapStringStringCmd { return to.ConfigGet(ctx, "*appendfsync*") }).Result()
-	})
+	config, err := c.readConfig(ctx, node, "*appendfsync*")
 	check := judgeFsync(config["appendfsync"], config["no-appendfsync-on-rewrite"] == "yes")
 	if transport.LacksPermission(err, "config") {
 		check.Advice = "allow this user CONFIG GET, or " + check.Advice

@@ -59,6 +59,21 @@ func (c checkup) checkReplicas(ctx context.Context, node redis.UniversalClient, 
 	return passed(Replicas, "none connected")
 }
 
+// withReadOnlySetting adds to check whether a primary will refuse writes once a failover has made it a replica. The setting
+// counts also without replicas, because one may only be disconnected.
+func (c checkup) withReadOnlySetting(ctx context.Context, node redis.UniversalClient, check Check) Check {
+	const setting = "replica-read-only"
+	switch config, err := c.readConfig(ctx, node, setting); {
+	case config[setting] == "no":
+		check.addWarning(advised(Replicas, setting+" is no, so this primary can keep granting locks after a failover", "set "+setting+" yes on every server"))
+	case transport.LacksPermission(err, "config"):
+		check.addNote(setting+" is unknown", "allow this user CONFIG GET, or check it with CONFIG GET "+setting)
+	case config[setting] == "":
+		check.addNote(setting+" is unknown", "check it with CONFIG GET "+setting)
+	}
+	return check
+}
+
 // checkFixedNumber checks the number of WithReplicas.
 func checkFixedNumber(need, online int) Check {
 	if need < online {

@@ -40,6 +40,13 @@ func (c checkup) describe(ctx context.Context, node redis.UniversalClient) serve
 	return srv
 }
 
+// readConfig returns the settings of node that match a pattern.
+func (c checkup) readConfig(ctx context.Context, node redis.UniversalClient, pattern string) (map[string]string, error) {
+	return query(ctx, c, func(ctx context.Context) (map[string]string, error) {
+		return transport.Send(ctx, node, func(to redis.Cmdable) *redis.MapStringStringCmd { return to.ConfigGet(ctx, pattern) }).Result()
+	})
+}
+
 // mode returns "standalone", "cluster" or "sentinel", or "" if it is unknown.
 func (s server) mode() string {
 	return cmp.Or(s.info["redis_mode"], s.info["server_mode"], s.hello.Field("mode"))
