@@ -18,5 +18,5 @@ fi
 export GOWORK="$PWD/go.work" CGO_ENABLED=1 # the race detector needs cgo
 flags=(-tags verify -v -count=1 -timeout 60m)
 if ! links unshare --net && ! links unshare --net --map-root-user && links sudo -n unshare --net; then
-  flags+=(-exec "sudo -n -E")
+  flags+=(-exec "'$PWD/scripts/sudo.sh'")
 fi

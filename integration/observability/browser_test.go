@@ -34,10 +34,9 @@ func startBrowser(t *testing.T, bin string) *browser {
 	require.NoError(t, err)
 	cmd := exec.Command(bin, "--headless", "--remote-debugging-pipe", "--user-data-dir="+profile, "--disable-gpu", "--disable-quic",
 		"--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-dev-shm-usage",
-		"--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--hide-scrollbars")
-	if os.Geteuid() == 0 { // its sandbox doesn't start for root
-		cmd.Args = append(cmd.Args, "--no-sandbox")
-	}
+		"--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--hide-scrollbars",
+		// The sandbox doesn't start for root, or where user namespaces are restricted, as on Ubuntu. Only the test's own pages are loaded.
+		"--no-sandbox")
 	cmd.ExtraFiles = []*os.File{theirCommands, theirReplies}
 	t.Cleanup(func() {
 		commands.Close()
