@@ -38,6 +38,7 @@ linters:
             - "!${config-path}/internal/testkit/**"
           allow:
             - $gostd
+            - github.com/google/uuid
             - github.com/holdfast-go/holdfast
             - github.com/redis/go-redis/v9
             - golang.org/x/sync
@@ -49,6 +50,7 @@ linters:
             - "!${config-path}/{cmd,examples,fence,holdfastotel,holdfasttest,integration,schedule,test/bench/peers}/**"
           allow:
             - $gostd
+            - github.com/google/uuid
             - github.com/holdfast-go/holdfast
             - github.com/redis/go-redis/v9
             - github.com/stretchr/testify
@@ -80,6 +82,7 @@ linters:
             - "!${config-path}/internal/testkit/{clienttest,locktest,permittest}/**" # they use the public types
           allow:
             - $gostd
+            - github.com/google/uuid
             - github.com/holdfast-go/holdfast/internal/
             - github.com/holdfast-go/holdfast/watchdog # below the packages that hold leases
             - github.com/redis/go-redis/v9
@@ -152,6 +155,7 @@ linters:
             - "!$test"
           allow:
             - $gostd
+            - github.com/google/uuid
             - github.com/holdfast-go/holdfast/internal/
             - github.com/holdfast-go/holdfast/watchdog
             - golang.org/x/sync
@@ -196,6 +200,7 @@ linters:
             - "!$test"
           allow:
             - $gostd
+            - github.com/google/uuid
             - github.com/holdfast-go/holdfast/internal/
             - golang.org/x/sync
         layer-modules: # nested modules are released on their own: only the public API is stable

@@ -3,6 +3,7 @@ module github.com/holdfast-go/holdfast
 go 1.27.0
 
 require (
+	github.com/google/uuid v1.6.0
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/stretchr/testify v1.12.1
 	go.uber.org/goleak v1.3.0

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"uuid"
 
+	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
@@ -119,7 +119,7 @@ func TestLeakedReaderIsLoggedWhileAnotherExtends(t *testing.T) {
 func collectDropped(t testing.TB, log *logged, c *holdfast.Client) {
 	t.Helper()
 	for range 2 {
-		name := uuid.NewV4().String()
+		name := uuid.NewString()
 		acquireAndDrop(t, t.Context(), c.Lock(name))
 		collected(t, "a dropped hold is logged", func() bool { return log.about("dropped without Unlock", name) > 0 })
 	}

@@ -4,7 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
-	"uuid"
+
+	"github.com/google/uuid"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
@@ -15,7 +16,7 @@ func (h *Hold) Detach() (handle string, err error) {
 	if limit := h.grant.maxHold(); limit.IsSet() {
 		return "", limit.ErrDetach(h.Name())
 	}
-	holderID := uuid.NewV4().String() + ":detached:0"
+	holderID := uuid.NewString() + ":detached:0"
 	reservedUntil, err := h.transferTo(&transfer{toHolderID: holderID, isNewHandle: true})
 	if err != nil {
 		return "", err

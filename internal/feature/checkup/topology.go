@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"uuid"
 
+	"github.com/google/uuid"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
@@ -85,7 +85,7 @@ func (l *layout) cover(toKey func(name string) (string, error)) ([]string, error
 }
 
 // probeName returns a name that no lock has.
-func probeName() string { return "holdfast-ping:" + uuid.NewV4().String() }
+func probeName() string { return "holdfast-ping:" + uuid.NewString() }
 
 // readLayout returns the cluster's layout. If it can't be read, exact is false and the layout is a sample.
 func (c checkup) readLayout(ctx context.Context) (l *layout, exact bool) {
