@@ -67,7 +67,7 @@ func TestNoCallOfABurstFails(t *testing.T) {
 				synctest.Wait()
 				require.NoError(s, c.Shutdown(s.Ctx))
 				require.NoError(s, calls.Wait())
-				require.Equal(s, 1, strings.Count(log.String(), "are held back"))
+				require.Equal(s, 1, strings.Count(log.String(), "are held back"), log.String())
 			})
 		})
 	}

@@ -154,6 +154,22 @@ func TestLogAndHookSayWhenCallsAreHeldBack(t *testing.T) {
 	})
 }
 
+func TestLogDoesNotSayThatCallsAreHeldBackAfterTheQueueHasDrained(t *testing.T) {
+	play(t, func(s scene) {
+		s.Servers[0].SetScriptTime(500 * time.Microsecond)
+		c := s.party()
+		s.offer(2000, 2500*time.Millisecond, 200*time.Millisecond, func(ctx context.Context, name string) {
+			if err := lockAndUnlock(ctx, c.Client, name); ctx.Err() == nil {
+				assert.NoError(s, err)
+			}
+		})
+		time.Sleep(3 * time.Second) // without a reply, as in an outage
+		require.NoError(s, lockAndUnlock(s.Ctx, c.Client, "n"))
+		time.Sleep(time.Second)
+		require.Equal(s, 1, c.logged("are held back"))
+	})
+}
+
 // Once connections are refused, commands fail at once and nothing is queued.
 func TestLogSaysThatCallsAreNoLongerHeldBackOnlyAfterAReply(t *testing.T) {
 	const over = "no longer held back"

@@ -92,6 +92,7 @@ func (g *Gate) logCauseLocked(now time.Time) {
 	e, repliedAt := &g.episode, g.progress.repliedAt
 	switch {
 	case now.Sub(e.began) < hungTime: // replies may have been on their way when the server hung
+	case e.logged != 0 && now.Sub(e.queuedAt) >= hungTime: // no call is held back any more
 	case g.inFlight > 0 && now.Sub(task.Later(repliedAt, e.began)) >= hungTime && now.Sub(e.queuedAt) < hungTime:
 		if e.logged&causeHung == 0 {
 			g.cfg.Log.Warn("holdfast: Redis doesn't reply, so new calls are held back", "in_flight", g.inFlight, "queued", g.queue.len())
