@@ -17,7 +17,7 @@ concurrency:
 jobs:
   run:
     runs-on: ubuntu-latest
-    timeout-minutes: 60 # .ci/run stops a hung step before that
+    timeout-minutes: 90 # .ci/run stops a hung step before that
     steps:
       - uses: actions/checkout@v6
         with:
