@@ -85,7 +85,7 @@ func TestMigrationToAServerWithoutSentinels(t *testing.T) {
 	}{
 		"a client in use":                       {0, false, time.Second},
 		"an idle client":                        {restTime, false, time.Second},
-		"an idle client beside another program": {restTime, true, 2 * time.Second}, // it first listens for 2.5 s
+		"an idle client beside another program": {restTime, true, 3 * time.Second}, // it listens for 4 s instead of 2
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

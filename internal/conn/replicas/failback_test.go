@@ -27,46 +27,45 @@ func TestClientThatHasMissedAFailoverHearsOfTheFailback(t *testing.T) {
 		messages []string
 		want     Verdict
 	}{
-		"nobody is heard yet":             {nil, Unconfirmed},
+		"nobody is heard":                 {nil, Overheard},
 		"they name the successor":         {[]string{hello("a", "q", 2), hello("b", "q", 2)}, Overheard},
 		"they haven't followed yet":       {[]string{hello("a", "p", 1), hello("b", "p", 1)}, Overheard},
 		"one names the old primary again": {[]string{hello("a", "q", 2), hello("b", "p", 3)}, Replaced},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := meetsSuccessor(t, restTime)
-			require.NotNil(t, b.survey)
 			since := b.now
 			b.pass(time.Second)
-			for _, message := range test.messages {
-				b.survey.Hear(message, b.now)
-			}
 			require.Equal(t, test.want, b.hears(test.messages...)(since))
 		})
 	}
 }
 
-func TestSuspectedFailbackEndsWithASurveyThatHearsNobody(t *testing.T) {
-	for name, end := range map[string]func(*Survey, time.Time){
-		"no subscriber": func(s *Survey, now time.Time) { s.EndWith(now, nil) },
-		"a refusal":     func(s *Survey, _ time.Time) { s.End() },
-		"a failure":     (*Survey).Fail,
-	} {
-		b := meetsSuccessor(t, restTime)
-		end(b.survey, b.now)
-		require.Nil(t, b.hears(), name)
-	}
+func TestSuspectedFailbackEndsWithoutASubscriber(t *testing.T) {
+	b := meetsSuccessor(t, restTime)
+	require.True(t, b.inquiry.SuspectsFailback(b.now))
+	b.inquiry.OnNoSubscriber()
+	require.Nil(t, b.hears())
+}
+
+func TestSentinelsThatStopDoNotProlongASuspectedFailback(t *testing.T) {
+	b := meetsSuccessor(t, restTime)
+	require.Nil(t, b.survey, "it would make them witnesses")
+	began := b.now
+	b.now = began.Add(overhearTime - 1)
+	require.False(t, b.mayLower(b.now, b.hears(threeSentinels...)))
+	b.now = began.Add(overhearTime)
+	require.True(t, b.mayLower(b.now, b.hears()))
 }
 
 func TestSuspectedFailbackExpires(t *testing.T) {
 	b := meetsSuccessor(t, restTime)
-	b.survey.Hear(hello("a", "p", 2), b.now)
 	b.pass(retirementTime)
-	require.Equal(t, Overheard, b.hears(hello("a", "p", 2))(time.Time{}))
+	require.Nil(t, b.hears(hello("a", "p", 2)))
 }
 
 func TestClientInUseSuspectsNoFailback(t *testing.T) {
 	b := meetsSuccessor(t, time.Second)
-	require.Nil(t, b.survey)
 	require.Nil(t, b.hears())
 }
 

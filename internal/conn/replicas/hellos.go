@@ -66,17 +66,15 @@ func newest(hellos []Hello) (h Hello) {
 	return h
 }
 
-// JudgeHellos returns the verdict of the sentinels that have been heard, or nil if the rule knows of none. agreed is the verdict
-// if half of them have been heard, and none names another primary. If one does, the primary of the latest count is retired.
+// JudgeHellos returns the verdict of the sentinels that have been heard, or nil if the rule expects none. agreed is the verdict
+// if half of the known ones have been heard, and none names another primary. If one does, the primary of the latest count is retired.
 func (q *Inquiry) JudgeHellos(now time.Time, heard Hellos, agreed Verdict) Judge {
 	r := q.rule
 	r.mu.Lock()
 	defer r.unlock()
 	sentinels := r.surveys.sentinels
-	if r.surveys.isRunning && r.surveys.failback.isSuspected(now) {
-		sentinels = max(sentinels, 1)
-	}
-	if sentinels == 0 || r.count.History == "" {
+	hasWitnesses := sentinels > 0 || r.surveys.failback.isSuspected(now)
+	if !hasWitnesses || r.count.History == "" {
 		return nil
 	}
 	recent := heard.after(now.Add(-HelloTime))

@@ -56,8 +56,7 @@ type Survey struct {
 // startSurveyLocked returns the survey that is due, or nil. A standby that is always refused needs one too.
 func (r *Rule) startSurveyLocked(now time.Time) *Survey {
 	s := &r.surveys
-	isUrgent := r.state == Doubting && s.sentinels == 0 && s.failback.isSuspected(now)
-	if s.isRunning || now.Before(s.at) || r.state != Steady && !isUrgent {
+	if s.isRunning || now.Before(s.at) || r.state != Steady {
 		return nil
 	}
 	s.isRunning, s.at = true, now.Add(surveyInterval)

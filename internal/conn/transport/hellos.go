@@ -39,12 +39,9 @@ func (t *Transport) survey(ctx context.Context, s *server, survey *replicas.Surv
 // surveyHellos ends a survey, unless it returns an error. The number of subscribers only says whether listening is worth a
 // connection: it includes other programs, and can include a sentinel twice.
 func (t *Transport) surveyHellos(ctx context.Context, s *server, survey *replicas.Survey) error {
-	subscribers := redis.NewMapStringIntCmd(ctx, "pubsub", "numsub", replicas.HelloChannel)
-	t.sendAside(ctx, s, subscribers)
-	if err := subscribers.Err(); err != nil {
+	if subscribers, err := t.helloSubscribers(ctx, s); err != nil {
 		return err
-	}
-	if subscribers.Val()[replicas.HelloChannel] == 0 {
+	} else if subscribers == 0 {
 		survey.EndWith(time.Now(), nil)
 		return nil
 	}
@@ -63,6 +60,12 @@ func (t *Transport) surveyHellos(ctx context.Context, s *server, survey *replica
 	t.sendAside(ctx, s, info)
 	survey.EndWith(time.Now(), countOf(info, askedAt))
 	return nil
+}
+
+func (t *Transport) helloSubscribers(ctx context.Context, s *server) (int64, error) {
+	cmd := redis.NewMapStringIntCmd(ctx, "pubsub", "numsub", replicas.HelloChannel)
+	t.sendAside(ctx, s, cmd)
+	return cmd.Val()[replicas.HelloChannel], cmd.Err()
 }
 
 // ListenToHellos passes the messages of the sentinels' channel to hear, on a connection of its own. The first message is empty,
@@ -94,11 +97,12 @@ func ListenToHellos(ctx context.Context, rdb redis.UniversalClient, hear func(me
 	return nil
 }
 
-// helloWitnesses listens during an inquiry, once the rule knows of sentinels.
+// helloWitnesses listens during an inquiry, once the rule expects sentinels.
 type helloWitnesses struct {
-	server  *server
-	inquiry *replicas.Inquiry
-	agreed  replicas.Verdict
+	transport *Transport
+	server    *server
+	inquiry   *replicas.Inquiry
+	agreed    replicas.Verdict
 
 	cancel   context.CancelFunc // nil until it listens
 	listener sync.WaitGroup
@@ -108,8 +112,8 @@ type helloWitnesses struct {
 	isRefused bool
 }
 
-func newHelloWitnesses(s *server, inquiry *replicas.Inquiry) *helloWitnesses {
-	w := &helloWitnesses{server: s, inquiry: inquiry, agreed: replicas.Overheard, heard: make(replicas.Hellos)}
+func (t *Transport) newHelloWitnesses(s *server, inquiry *replicas.Inquiry) *helloWitnesses {
+	w := &helloWitnesses{transport: t, server: s, inquiry: inquiry, agreed: replicas.Overheard, heard: make(replicas.Hellos)}
 	if IsFailover(s.node) {
 		w.agreed = replicas.Probable
 	}
@@ -127,6 +131,13 @@ func (w *helloWitnesses) judge(ctx context.Context) replicas.Judge {
 	if judge != nil && w.cancel == nil {
 		ctx, w.cancel = context.WithCancel(ctx)
 		w.listener.Go(func() { w.listen(ctx) })
+		if w.inquiry.SuspectsFailback(time.Now()) {
+			w.listener.Go(func() {
+				if subscribers, err := w.transport.helloSubscribers(ctx, w.server); err == nil && subscribers == 0 {
+					w.inquiry.OnNoSubscriber()
+				}
+			})
+		}
 	}
 	return judge
 }

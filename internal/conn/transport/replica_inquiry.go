@@ -53,7 +53,7 @@ func (t *Transport) inquire(ctx context.Context, s *server, key string, inquiry 
 	case t.cluster != nil:
 		w = &clusterWitnesses{transport: t, server: s, key: key, inquiry: inquiry, began: began}
 	default:
-		w = newHelloWitnesses(s, inquiry)
+		w = t.newHelloWitnesses(s, inquiry)
 	}
 	defer w.close()
 	for pause := time.Duration(0); task.Sleep(pause, ctx.Done()); {
