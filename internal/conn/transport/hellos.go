@@ -104,8 +104,10 @@ type helloWitnesses struct {
 	inquiry   *replicas.Inquiry
 	agreed    replicas.Verdict
 
-	cancel   context.CancelFunc // nil until it listens
-	listener sync.WaitGroup
+	ctx        context.Context // nil until it listens
+	cancel     context.CancelFunc
+	listener   sync.WaitGroup
+	hasCounted bool // it has asked for the number of subscribers
 
 	mu        sync.Mutex
 	heard     replicas.Hellos
@@ -129,15 +131,16 @@ func (w *helloWitnesses) judge(ctx context.Context) replicas.Judge {
 	}
 	judge := w.inquiry.JudgeHellos(time.Now(), heard, w.agreed)
 	if judge != nil && w.cancel == nil {
-		ctx, w.cancel = context.WithCancel(ctx)
-		w.listener.Go(func() { w.listen(ctx) })
-		if w.inquiry.SuspectsFailback(time.Now()) {
-			w.listener.Go(func() {
-				if subscribers, err := w.transport.helloSubscribers(ctx, w.server); err == nil && subscribers == 0 {
-					w.inquiry.OnNoSubscriber()
-				}
-			})
-		}
+		w.ctx, w.cancel = context.WithCancel(ctx)
+		w.listener.Go(func() { w.listen(w.ctx) })
+	}
+	if judge != nil && !w.hasCounted && w.inquiry.SuspectsFailback(time.Now()) { // the inquiry may have begun on the predecessor
+		w.hasCounted = true
+		w.listener.Go(func() {
+			if subscribers, err := w.transport.helloSubscribers(w.ctx, w.server); err == nil && subscribers == 0 {
+				w.inquiry.OnNoSubscriber()
+			}
+		})
 	}
 	return judge
 }
