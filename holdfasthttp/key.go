@@ -2,6 +2,7 @@ package holdfasthttp
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -30,16 +31,40 @@ var (
 	unescape = strings.NewReplacer(`\"`, `"`, `\\`, `\`)
 )
 
-// parseKey returns the key in the values of the field Idempotency-Key, and reports whether it is valid.
+// parseKey returns the key in the values of the field Idempotency-Key, and reports whether it is valid. A client may append its key
+// at each retry, so a repetition of one key is that key.
 func parseKey(values []string) (key string, ok bool) {
-	if len(values) != 1 || len(values[0]) > maxFieldLength {
+	for i, value := range values {
+		next, isValid := parseValue(value)
+		if !isValid || i > 0 && next != key {
+			return "", false
+		}
+		key = next
+	}
+	return key, len(values) > 0
+}
+
+func parseValue(value string) (key string, ok bool) {
+	if len(value) > maxFieldLength {
 		return "", false
 	}
-	key = values[0]
+	key = withoutRepetitions(value)
 	if match := quotedKey.FindStringSubmatch(key); match != nil {
 		key = unescape.Replace(match[1])
 	} else if !bareKey.MatchString(key) {
 		return "", false
 	}
 	return key, len(key) <= maxKeyLength
+}
+
+// withoutRepetitions returns the shortest text that gives value if it is repeated with the separator of joined field lines.
+func withoutRepetitions(value string) string {
+	const separator = ", "
+	parts := strings.Split(value, separator)
+	for n := 1; n <= len(parts)/2; n++ {
+		if len(parts)%n == 0 && slices.Equal(parts[n:], parts[:len(parts)-n]) {
+			return strings.Join(parts[:n], separator)
+		}
+	}
+	return value
 }

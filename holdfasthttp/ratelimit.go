@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"net/netip"
 	"regexp"
 	"strings"
 	"time"
@@ -25,14 +26,12 @@ type RateLimitConfig struct {
 	Per   time.Duration
 	// Key returns the key that a request counts against, such as its account. Requests with an empty key share one limit.
 	//
-	// To limit by address, don't return r.RemoteAddr as it is, because each connection has another port:
+	// To limit by address, return r.RemoteAddr, or a key that contains it. The middleware drops the port from it, and replaces an
+	// IPv6 address with its /64 prefix, because one client can use that whole range.
 	//
-	//   - Remove the port with netip.ParseAddrPort.
-	//   - Behind your own proxy, join the X-Forwarded-For fields and take the last entry instead, because a client can
-	//     forge the earlier entries. Go back one entry for each further proxy of yours. Trim the entry's spaces, and parse
-	//     it with netip.ParseAddr.
-	//   - Call Unmap on the address. If it is still an IPv6 address, return its /64 prefix, because one client can use that
-	//     whole range.
+	// Behind a proxy, that is the proxy's address, so all users would share one limit. Join the X-Forwarded-For fields and take the
+	// last entry instead, because a client can forge the earlier entries. Go back one entry for each further proxy of yours. Trim
+	// the entry's spaces, parse it with netip.ParseAddr, and call Unmap. If it is still an IPv6 address, return its /64 prefix.
 	Key func(*http.Request) string
 	// Name is the name of the policy in the response's header fields, and is part of the keys in Redis. Middleware with
 	// the same Name, Limit and Per shares its counts. If Limits is set, Name is used only in Redis, and middleware with
@@ -63,9 +62,26 @@ type RateLimitConfig struct {
 
 // QuotaName returns the name of the quota that counts the requests of a key under Limits. Pass it to Client.Quota, with
 // the key's limits, to read or reset its usage. The name contains only a digest of the key, because the key may be a
-// secret.
+// secret. If Key has returned r.RemoteAddr, write that part as the middleware does: 192.0.2.7, or 2001:db8:0:1::/64.
 func (cfg RateLimitConfig) QuotaName(key string) string {
 	return "ratelimit:" + cmp.Or(cfg.Name, "default") + ":quota:" + digest(key)
+}
+
+// keyOf returns the key of a request. With the client's port in it, each connection would have a limit of its own.
+func (cfg RateLimitConfig) keyOf(r *http.Request) string {
+	key := cfg.Key(r)
+	if !strings.Contains(key, r.RemoteAddr) {
+		return key
+	}
+	remote, err := netip.ParseAddrPort(r.RemoteAddr)
+	if err != nil { // it has no port, as with a Unix socket
+		return key
+	}
+	addr := remote.Addr().Unmap()
+	if addr.Is6() {
+		return strings.ReplaceAll(key, r.RemoteAddr, netip.PrefixFrom(addr, 64).Masked().String())
+	}
+	return strings.ReplaceAll(key, r.RemoteAddr, addr.String())
 }
 
 const (

@@ -40,7 +40,7 @@ func windowCounters(client *holdfast.Client, cfg RateLimitConfig) func(*http.Req
 	prefix := fmt.Sprintf("ratelimit:%s:%d:%d:", cfg.Name, cfg.Limit, cfg.Per.Milliseconds())
 	rate := rlimiter.Default(rlimiter.Overall, cfg.Limit, cfg.Per, rlimiter.KeepAlive(cfg.Per))
 	return func(r *http.Request) (counter, error) {
-		return windowCounter{client, &cfg, prefix + digest(cfg.Key(r)), rate}, nil
+		return windowCounter{client, &cfg, prefix + digest(cfg.keyOf(r)), rate}, nil
 	}
 }
 
@@ -81,7 +81,7 @@ type quotaCounter struct {
 func quotaCounters(client *holdfast.Client, cfg RateLimitConfig) func(*http.Request) (counter, error) {
 	return func(r *http.Request) (counter, error) {
 		limits := cfg.Limits(r)
-		quota := client.Quota(cfg.QuotaName(cfg.Key(r)), limits...)
+		quota := client.Quota(cfg.QuotaName(cfg.keyOf(r)), limits...)
 		// An empty pause only validates. The ErrInvalid of Allow may also be about the server, which FailClosed decides.
 		if err := quota.Pause(r.Context(), 0); errors.Is(err, holdfast.ErrInvalid) {
 			return nil, err

@@ -13,7 +13,7 @@ import (
 )
 
 type inspectCmd struct {
-	Key  bool   `help:"NAME is a key of the rate limit middleware, such as a customer's ID. Show its count under each policy."`
+	Key  bool   `help:"NAME is a key of the rate limit middleware, such as a customer's ID, an address without its port, or the /64 prefix of an IPv6 address. Show its count under each policy."`
 	JSON bool   `name:"json" help:"Print one JSON object, or with --key one for each count. Times are RFC 3339; durations are in milliseconds."`
 	Name string `arg:"" type:"name" help:"Name of a lock or other primitive."`
 }

@@ -9,7 +9,7 @@ import (
 )
 
 type resetCmd struct {
-	Key  bool   `help:"NAME is a key of the rate limit middleware, such as a customer's ID. Reset its quota under every policy."`
+	Key  bool   `help:"NAME is a key of the rate limit middleware, such as a customer's ID, an address without its port, or the /64 prefix of an IPv6 address. Reset its quota under every policy."`
 	JSON bool   `name:"json" help:"Print the previous state of each quota, as inspect does."`
 	Name string `arg:"" type:"name" help:"Name of the quota."`
 }
