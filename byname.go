@@ -76,11 +76,7 @@ func (n *NamedLocks) lock(ctx context.Context, name string, a byname.Access) err
 		if freed == nil {
 			return err
 		}
-		select {
-		case <-freed:
-		case <-ctx.Done(): // the next attempt returns the error
-		case <-waits.ClosedFor(ctx):
-		}
+		waits.Block(ctx, freed, nil) // the next attempt returns any error
 	}
 }
 

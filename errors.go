@@ -109,7 +109,7 @@ var ErrReentry = errs.ErrReentry
 var ErrUpgrade = errs.ErrUpgrade
 
 // ErrClosed means that the client, or its go-redis client, was closed. It is also the cause with which [Client.Shutdown] cancels
-// a function under a lock. Stop in this order: finish the work, call Shutdown, and then close your go-redis client.
+// a function under a lock. Close your own go-redis client only after Shutdown.
 //
 // go-redis also reports a closed client if a failover or a streaming provider of credentials interrupts the handshake of
 // a connection. The client then sends its command again, so a call returns ErrClosed only if that happens four times in a row.

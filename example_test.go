@@ -199,6 +199,17 @@ type payment struct {
 	Amount int
 }
 
+func ExampleDoValue() {
+	client := exampleClient()
+	defer client.Close()
+
+	number, err := holdfast.DoValue(context.Background(), client.Lock("example:invoices"), func(context.Context) (int, error) {
+		return 1042, nil // read and raise the last number here
+	})
+	fmt.Println(number, err)
+	// Output: 1042 <nil>
+}
+
 // Calls for the same order run one at a time, across all processes.
 func ExampleGuard() {
 	client := exampleClient()

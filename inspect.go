@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-go/holdfast/inspect"
+	"github.com/holdfast-go/holdfast/internal/engine/core"
 	"github.com/holdfast-go/holdfast/internal/engine/lock"
 	"github.com/holdfast-go/holdfast/internal/engine/report"
 )
@@ -220,7 +221,7 @@ func (s *settings) newReporter() *report.Reporter {
 		Log:        svc.Log,
 		HasLogger:  svc.HasLogger(),
 		Repeats:    &svc.Repeats,
-		Sources:    svc.ReportSources,
+		Sources:    func() []report.Source { return core.StatesOf[report.Source](svc) },
 		Permits:    &svc.Permits,
 		Break:      s.breakDeadlocks,
 		OnDeadlock: func(c report.Cycle, now int64) error { return inspect.Reader{Services: svc}.Announce(c, now) },

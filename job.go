@@ -37,8 +37,7 @@ type Job struct {
 // of those times. [Client.Inspect] shows whether the job is failing or overdue.
 //
 // The context of Func is canceled when ctx is canceled, when Shutdown is called, and when the lock is lost. Func must
-// then return an error unless its work is done. Shutdown waits up to one command timeout for Func to return. To give a
-// run more time to stop, cancel ctx and wait for RunJob to return before you call Shutdown.
+// then return an error unless its work is done. [Client.Shutdown] waits for Func to return.
 //
 // A run that returns an error, panics or reaches AtMost is logged, and retried with a backoff from 1 s to 5 minutes
 // until the next due time. If the process shuts down during a run and Func returns in time, another process takes over

@@ -13,6 +13,22 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
+// DoValue is the method Do of a lock or an expirable semaphore, for a function that returns a value. It blocks as Do does, and returns
+// the same errors. If fn has run, DoValue returns its value, also together with [ErrLost].
+func DoValue[T any](ctx context.Context, l interface {
+	Do(ctx context.Context, fn func(context.Context) error, opts ...LockOption) error
+}, fn func(context.Context) (T, error), opts ...LockOption,
+) (value T, err error) {
+	if errs.IsNil(l) || fn == nil {
+		return value, errs.Invalid("DoValue was given a nil lock or function")
+	}
+	err = l.Do(ctx, func(ctx context.Context) (err error) {
+		value, err = fn(ctx)
+		return err
+	}, hold.CallSiteAt(1).AddTo(opts)...)
+	return value, err
+}
+
 // Guard returns a function that calls fn while holding the lock named key(request). Calls with the same key
 // therefore run one at a time, across all processes.
 //
@@ -46,11 +62,7 @@ func GuardWith[Req, Resp any](lock func(Req) rlock.Locker, fn func(context.Conte
 		if errs.IsNil(l) {
 			return resp, errs.Invalid("the lock function of GuardWith returned nil; return a lock for every request")
 		}
-		err = l.Do(ctx, func(ctx context.Context) (err error) {
-			resp, err = fn(ctx, req)
-			return err
-		}, hold.CallSiteAt(1).AddTo(opts)...)
-		return resp, err
+		return DoValue(ctx, l, func(ctx context.Context) (Resp, error) { return fn(ctx, req) }, hold.CallSiteAt(1).AddTo(opts)...)
 	}
 }
 
@@ -70,14 +82,15 @@ func GuardWith[Req, Resp any](lock func(Req) rlock.Locker, fn func(context.Conte
 // creation. If a creation takes more than a second, it is reported as a slow wait, even for the caller that is creating
 // the value.
 //
-// Canceling ctx ends the call, but not the creation. Use [AtMost] to limit the creation. Because the creation
+// Canceling ctx ends the call, but not the creation. [AtMost] limits the creation; without that option, it is canceled ten
+// minutes after its caller has left. Because the creation
 // continues, load and create may outlive the call. They must not capture memory that is reused, such as the strings of
 // a fiber request. Likewise, ctx must not be a pooled context such as a *gin.Context.
 //
-// [Client.Shutdown] lets the creation go on for up to one command timeout, which is 3 s by default, and then cancels it. A lost
+// [Client.Shutdown] lets the creation go on for up to 10 s, and then cancels it. A lost
 // lock cancels it at once. Some steps must finish once they have begun, such as rotating a token and storing the new one. Inside
 // create, give only such a step context.WithTimeout(context.WithoutCancel(ctx), d). Keep d well below AtMost and the lease, or two
-// creations can run at once. If d exceeds the command timeout, wait for the step yourself before the process exits.
+// creations can run at once.
 //
 // Errors:
 //
@@ -138,9 +151,8 @@ type Result struct {
 // Every success of fn is stored, even if the hold has ended meanwhile. So if fn is interrupted before its work is done, it must
 // return an error. If fn fails or panics, or the process crashes, nothing is stored, and the next call runs fn again.
 //
-// The context of fn is canceled with ctx, when the lock is lost, and after [Client.Shutdown] has waited for one command timeout.
-// So to stop a consumer, stop taking messages, and don't cancel ctx. Once the effect has begun, finish it with
-// context.WithoutCancel and a timeout, and return the success.
+// Once fn has begun, its context ends 10 s after ctx, so Idempotent can return that late. The context also ends after
+// [Client.Shutdown] has waited for 10 s. It ends at once if the call's own hold, or a hold or permit around it, is lost or released.
 //
 // While Redis is unavailable, fn isn't called. Once fn has succeeded, Idempotent waits for the result to be stored, for up to
 // the command timeout, even if ctx ends sooner. If Redis or its replicas don't confirm that, it still returns the result and
@@ -156,7 +168,7 @@ type Result struct {
 //
 // Errors:
 //
-//   - [ErrNotAcquired] if another call is running, or if the caller holds the lock with that name.
+//   - [ErrNotAcquired] if another call is running.
 //   - The error of fn. That can be the ErrNotAcquired of another lock; NotAcquiredError.Name tells which lock was busy.
 //   - [ErrLost] or [ErrClosed], in addition to the error of fn, if the hold had ended or Shutdown had canceled fn.
 //   - [ErrDenied] if Redis refuses to store the result. Result.Value is still the value of fn.
@@ -165,7 +177,8 @@ type Result struct {
 //   - [ErrEvicts] if there is no result, and the server has evicted keys and may do so again. If the server doesn't
 //     report its policy, that lasts from a rise of its count of evicted keys until ten minutes pass without a rise. See
 //     [WithoutEvictionCheck].
-//   - [ErrInvalid] if fn is nil, or keep is less than a millisecond or lacks its unit.
+//   - [ErrInvalid] if fn is nil, if keep is less than a millisecond or lacks its unit, or if the caller is inside a lock or an
+//     Idempotent of that name.
 //   - The other errors of TryLock.
 func (c *Client) Idempotent(ctx context.Context, name string, keep time.Duration,
 	fn func(context.Context) ([]byte, error), opts ...rlock.Option,
@@ -177,6 +190,6 @@ func (c *Client) Idempotent(ctx context.Context, name string, keep time.Duration
 		return Result{}, err
 	}
 	c.services.Setup.CheckUnit(core.KeepTime, keep)
-	out, err := result.Do(ctx, c, c.locks().PlainLock(name), result.Request{Func: fn, Keep: keep, Site: hold.CallSiteAt(1), Options: opts})
+	out, err := result.Do(ctx, c, c.locks().PlainLock(name), result.Request{Func: fn, Keep: keep, Site: hold.CallSiteAt(1), Options: opts, OutlastsCaller: true})
 	return Result(out), err
 }

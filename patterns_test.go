@@ -201,7 +201,7 @@ func TestIdempotentStoresOnlyASuccess(t *testing.T) {
 	again := func(context.Context) ([]byte, error) { return nil, errors.New("it ran again") }
 	_, err = c.Idempotent(ctx, name, time.Hour, func(ctx context.Context) ([]byte, error) {
 		_, err := c.Idempotent(ctx, name, time.Hour, again)
-		require.ErrorIs(t, err, holdfast.ErrNotAcquired)
+		require.ErrorIs(t, err, holdfast.ErrInvalid)
 		return nil, nil // an empty result is a result
 	})
 	require.NoError(t, err)

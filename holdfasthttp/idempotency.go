@@ -62,7 +62,7 @@ const (
 //
 // The handler's context keeps the request's deadline, but isn't canceled when the HTTP client disconnects. It is canceled
 // if the key's lock is lost, a lock or permit of outer middleware ends, or the holdfast client's Shutdown has waited for
-// the handler for one command timeout. So stop the HTTP server before Shutdown.
+// the handler for 10 s.
 //
 // If Redis fails after the handler has run, the caller still gets the handler's response, but up to the command timeout
 // later. The holdfast client keeps trying to store the response until Keep has passed or the client is closed.
@@ -70,7 +70,8 @@ const (
 //
 // Following [The Idempotency-Key HTTP Header Field], a request gets:
 //
-//   - 400 if the key is required and missing, or isn't one value of 1 to 255 printable ASCII characters.
+//   - 400 if the key is required and missing, or isn't one value of 1 to 255 printable ASCII characters. A repetition of
+//     one key, on several lines or as in "K, K", counts as that key.
 //   - 409 and Retry-After while the first request is running.
 //   - 410 if the first response exceeded MaxResponseBytes. The first caller got that response, and the handler doesn't
 //     run again.

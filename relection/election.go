@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/engine/core"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
+	"github.com/holdfast-go/holdfast/internal/engine/lease"
 	"github.com/holdfast-go/holdfast/internal/engine/lock"
 	"github.com/holdfast-go/holdfast/internal/engine/owner"
 	"github.com/holdfast-go/holdfast/rlock"
@@ -64,8 +65,8 @@ const proclaimGrace = 500 * time.Millisecond
 //   - If lead returns an error, Run returns that error.
 //   - If the term was lost, Run logs that and campaigns again, whatever lead returned.
 //
-// Run always waits for lead to return, and retries while Redis is unavailable. For an orderly stop, cancel ctx, wait
-// for Run, and then call Client.Shutdown. That waits only one command timeout for lead.
+// Run always waits for lead to return, and retries while Redis is unavailable. Client.Shutdown cancels lead, and
+// waits for it.
 //
 // Errors:
 //
@@ -120,8 +121,8 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Ter
 // term runs one term, and returns the error of lead as err. ended is the cause if the term was lost or the client
 // was closed before it stepped down.
 func (e *Election) term(ctx context.Context, h hold.Impl, lead func(context.Context, Term) error) (ended, err error) {
-	end, err := e.svc.Protect(ctx, h, nil)
-	defer end()
+	f, err := e.svc.Drain.Protect(ctx, h, lease.NoGrace)
+	defer e.svc.Drain.EndFunction(f)
 	if err != nil {
 		e.svc.ReleaseOrLog(ctx, h)
 		return err, nil
@@ -143,6 +144,7 @@ func (e *Election) term(ctx context.Context, h hold.Impl, lead func(context.Cont
 		if uerr := h.Unlock(ctx); errors.Is(uerr, errs.ErrLost) {
 			ended = cmp.Or(ended, uerr)
 		} else if uerr != nil && !errors.Is(uerr, errs.ErrNotHeld) {
+			e.svc.Drain.NoteFunctionRelease(uerr)
 			e.svc.Log.WarnContext(repeat.Usually(), "holdfast: stepping down is unconfirmed; the next leader may have to wait until the lease expires", "name", e.Name(), "cause", uerr)
 		}
 	}()

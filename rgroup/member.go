@@ -47,13 +47,13 @@ func (m *member) setList(l *list) {
 // run keeps the client in the group until it must leave, and returns the reason.
 func (m *member) run(ctx context.Context) error {
 	svc := m.group.obj.Svc
-	svc.BeginRequest() // Shutdown waits until the member has left
-	defer svc.EndRequest()
+	defer m.workers.wait()
+	svc.Drain.BeginRequest() // Shutdown waits until the member has left
+	defer svc.Drain.EndRequest()
 	runCtx, stop := context.WithCancelCause(ctx)
 	err := m.follow(runCtx, stop)
 	stop(err)
 	m.leave(ctx) // first, so that the next holders are already waiting when the locks are released
-	m.workers.wait()
 	return err
 }
 
@@ -68,7 +68,10 @@ func (m *member) follow(ctx context.Context, fail context.CancelCauseFunc) error
 		if failure, ok := errors.AsType[*workerError](context.Cause(ctx)); ok && failure.from == m.workers {
 			return failure.err
 		}
-		if ctx.Err() != nil || task.IsClosed(svc.Waits.Closed) { // not in the grace of Shutdown, because leaving cancels the shards
+		if task.IsClosed(svc.Drain.Canceled) { // not earlier, because leaving cancels the shards
+			return fmt.Errorf("%w: waiting for %s", errs.ErrClosed, errs.Quote(m.group.Name()))
+		}
+		if ctx.Err() != nil {
 			return svc.Waits.CheckCanceled(ctx, m.group.Name())
 		}
 		m.workers.keepOnly(m.list.Load().contains) // also while Redis is down
@@ -110,7 +113,7 @@ func (m *member) awaitChange(ctx context.Context, messages <-chan struct{}, paus
 		case <-due:
 		case <-m.changed:
 		case <-ctx.Done():
-		case <-m.group.obj.Svc.Waits.Closed:
+		case <-m.group.obj.Svc.Drain.Canceled:
 		}
 		return
 	}

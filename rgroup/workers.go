@@ -141,7 +141,7 @@ func (ws *workers) campaign(ctx context.Context, shard string) (lasted time.Dura
 // canceled first.
 func (ws *workers) failure(ctx context.Context, shard string, err error) error {
 	switch {
-	case err == nil, ws.isClosing(err): // in the grace of Shutdown, an acquisition fails before ctx is canceled
+	case err == nil, ws.isClosing(err): // during Shutdown, an acquisition fails before ctx is canceled
 	case ctx.Err() == nil: // the election drops it if the lock turns out to be lost
 		return &workerError{ws, fmt.Errorf("holdfast: shard %s of group %s: %w", errs.Quote(shard), errs.Quote(ws.group.Name()), err)}
 	case !errors.Is(err, ctx.Err()) && !errors.Is(err, context.Cause(ctx)):
@@ -152,7 +152,7 @@ func (ws *workers) failure(ctx context.Context, shard string, err error) error {
 
 // isClosing reports whether Shutdown or Close has caused err.
 func (ws *workers) isClosing(err error) bool {
-	return errors.Is(err, errs.ErrClosed) && task.IsClosed(ws.group.obj.Svc.Waits.Stopped)
+	return errors.Is(err, errs.ErrClosed) && task.IsClosed(ws.group.obj.Svc.Drain.Stopped)
 }
 
 // wait blocks until all workers have returned.

@@ -53,25 +53,8 @@ type allowCall struct {
 }
 
 func (l *Limiter) allowQueues() *allowQueues {
-	return l.obj.Svc.Registry("limiter", func() core.Registry {
-		return &allowQueues{queues: make(map[allowClass]*allowQueue)}
-	}).(*allowQueues)
+	return core.StateOf(l.obj.Svc, func() *allowQueues { return &allowQueues{queues: make(map[allowClass]*allowQueue)} })
 }
-
-// Drain does nothing, because a limiter has no holds.
-func (*allowQueues) Drain(context.Context, *core.Drainage) error { return nil }
-
-// Remainder is empty, because a limiter has no holds.
-func (*allowQueues) Remainder() core.Remainder { return core.Remainder{} }
-
-// HeldKeys is empty too.
-func (*allowQueues) HeldKeys() []string { return nil }
-
-// Held is empty too.
-func (*allowQueues) Held(func(string) bool) []core.Held { return nil }
-
-// Abandon does nothing, because a limiter has no holds.
-func (*allowQueues) Abandon() {}
 
 // decide blocks until a request for n permits is decided, ctx is canceled, or its queue has had no reply for the
 // command timeout.
@@ -89,9 +72,9 @@ func (s *allowQueues) decide(ctx context.Context, l *Limiter, n int64) (Decision
 		a, err := l.allow(ctx, site, n, 1)
 		if !s.removeIfEmpty(class) {
 			s.distribute(q, a, err) // no call is assigned yet, so it only records the reply
-			svc.BeginRequest()
+			svc.Drain.BeginRequest()
 			serve := func() {
-				defer svc.EndRequest()
+				defer svc.Drain.EndRequest()
 				s.serve(task.WithProgress(context.Background(), task.Progress(ctx)), l, site, class, q)
 			}
 			if !svc.Tasks.Go(serve) {

@@ -39,6 +39,7 @@ func (l *composite) call(ctx context.Context, kind string, opts []Option, blocki
 		return nil, err
 	}
 	o.CallSite = cmp.Or(o.CallSite, hold.CallSiteAt(2)) // skip Lock
+	o.FirstHoldID = cmp.Or(o.FirstHoldID, hold.NextID())
 	waits := o.Waits(blocking)
 	if o.CallEnd.IsZero() {
 		now := time.Now()
@@ -72,7 +73,7 @@ func (l *composite) call(ctx context.Context, kind string, opts []Option, blocki
 	return h, c.opts.Explain(err)
 }
 
-func isClosing(client *core.Services) bool { return task.IsClosed(client.Waits.Closed) }
+func isClosing(client *core.Services) bool { return task.IsClosed(client.Drain.Closed) }
 
 func (c *compositeCall) deadlinePassed() bool {
 	return !c.deadline.IsZero() && !time.Now().Before(c.deadline)

@@ -27,21 +27,21 @@ func do(ctx context.Context, l Locker, fn func(ctx context.Context) error, opts 
 // run calls fn as a function that Shutdown waits for, and then releases h. Inside do, its variables would be on the stack during
 // the acquisition, which makes it more expensive for a new goroutine to grow its stack.
 func (h *Hold) run(ctx context.Context, fn func(ctx context.Context) error) error {
-	f := lease.NewFunction(h.innerContext(), h.Name(), lease.OriginOf(ctx), nil)
+	f := lease.NewFunction(h.innerContext(), h.Name(), lease.OriginOf(ctx), lease.NoGrace)
 	holders, others := h.holders(), h.memberClients()
 	defer func() {
 		for _, client := range slices.Concat(holders, others) {
-			client.EndFunction(f)
+			client.Drain.EndFunction(f)
 		}
 	}()
 	for _, client := range holders {
-		if err := client.BeginFunction(ctx, f); err != nil {
+		if err := client.Drain.BeginFunction(ctx, f); err != nil {
 			client.ReleaseOrLog(ctx, h)
 			return err
 		}
 	}
 	for _, client := range others {
-		client.OfferFunction(f, func() bool { return slices.Contains(h.holders(), client) })
+		client.Drain.OfferFunction(f, func() bool { return slices.Contains(h.holders(), client) })
 	}
 	return hold.Do(h, fn, func() error { return h.Unlock(ctx) }, h.logFailedRelease)
 }

@@ -42,6 +42,7 @@ func Wait(d time.Duration) Option { return hold.Wait(d) }
 // once per interval. Until Redis answers that check, such calls keep failing, even if the lock was lost long ago.
 //
 // Unlike in Redisson, a re-entry with Lease doesn't restart the lease of the outer hold. Use [Hold.Extend] for that.
+// But a re-entry's long lease outlasts the re-entry: after a crash, the lock stays busy until that lease ends.
 //
 // The lease is rounded up to a whole millisecond. If d is less than a millisecond, the call returns
 // ErrInvalid.
@@ -55,7 +56,7 @@ func Lease(d time.Duration) Option { return hold.Lease(d) }
 // Use AtLeast for a scheduled job. Without it, a process that starts late can find the lock already released, and run
 // the job again. Set d above the clock skew, plus any delay in starting the job, plus the command timeout (3 s by
 // default). Keep d below the interval between runs, or the next run is skipped. Pass Wait(0) too, or a process waits for
-// the reservation to end and then runs the job again.
+// the reservation to end and then runs the job again. A run that fails keeps its reservation too, so a retry from outside is skipped.
 //
 // A call that doesn't wait accepts no grant once both the command timeout and d have passed, because another process may have
 // run the job by then. It returns ErrUnavailable instead. A failover can delay a grant by up to three command timeouts, so allow

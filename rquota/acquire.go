@@ -63,8 +63,8 @@ func (q *Quota) Acquire(ctx context.Context, costs ...Amount) (*Grant, error) {
 // await queues a call until it is charged, and then sleeps until the time for which it was.
 func (q *Quota) await(ctx context.Context, costs []int64, caller object.Caller) (*Grant, error) {
 	svc := q.obj.Svc
-	svc.BeginRequest() // Shutdown waits for the refund
-	defer svc.EndRequest()
+	svc.Drain.BeginRequest() // Shutdown waits for the refund
+	defer svc.Drain.EndRequest()
 	charged, err := q.withOperations().Acquire(ctx, caller, wait.Request{
 		What: opAcquire, Key: q.obj.RedisKey(), Variant: q.describe(), Order: wait.Strict, Clients: q.clients(),
 		Wanted: q.sizeOf(costs), Args: fmt.Sprint(costs), Blocking: true, IsCharge: true,
@@ -96,11 +96,8 @@ func (q *Quota) sleep(ctx context.Context, d time.Duration) error {
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= d {
 		return q.exhausted(d)
 	}
-	select {
-	case <-time.After(d):
+	if q.obj.Svc.Waits.Block(ctx, nil, time.After(d)) {
 		return nil
-	case <-q.obj.Svc.Waits.ClosedFor(ctx):
-	case <-ctx.Done():
 	}
 	return q.obj.Svc.Waits.CheckCanceled(ctx, q.Name())
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/engine/core"
+	"github.com/holdfast-go/holdfast/internal/engine/drain"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lease"
 	"github.com/holdfast-go/holdfast/internal/engine/numbered"
@@ -71,9 +72,9 @@ func (e *Expirable) Do(ctx context.Context, fn func(ctx context.Context) error, 
 	if err != nil {
 		return err
 	}
-	f := lease.NewFunction(p.Context(), e.Name(), lease.OriginOf(ctx), nil)
-	defer e.svc.EndFunction(f)
-	if err := e.svc.BeginFunction(ctx, f); err != nil {
+	f := lease.NewFunction(p.Context(), e.Name(), lease.OriginOf(ctx), lease.NoGrace)
+	defer e.svc.Drain.EndFunction(f)
+	if err := e.svc.Drain.BeginFunction(ctx, f); err != nil {
 		fn = func(context.Context) error { return err } // hold.Do still releases the permit
 	}
 	return hold.Do(p, fn, func() error { return p.Release(ctx) }, func(err error) { e.svc.LogFailedRelease(e.Name(), err) })
@@ -154,13 +155,16 @@ func (a *acquisition) run(ctx context.Context, acquire, undo func() error) (perm
 		finish("", err, trackers...)
 		isReported = true
 	}()
-	a.svc.BeginRequest() // Shutdown waits until the permits are registered or undone
-	defer a.svc.EndRequest()
+	a.svc.Drain.BeginRequest() // Shutdown waits until the permits are registered or undone
+	defer a.svc.Drain.EndRequest()
 	if err := acquire(); err != nil {
 		return nil, err
 	}
-	permits = a.sem.registry.add(ctx, a)
-	if permits == nil {
+	register := func(unless <-chan struct{}) bool {
+		permits = a.sem.registry.add(ctx, a, unless)
+		return permits != nil
+	}
+	if !a.svc.Drain.Admit(ctx, drain.Call{}, register) {
 		return nil, errs.Join(fmt.Errorf("%w: %s %s", errs.ErrClosed, a.op, errs.Quote(a.sem.Name())), undo())
 	}
 	for _, p := range permits {

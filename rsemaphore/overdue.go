@@ -30,14 +30,14 @@ func (g *grant) setLimit(limit hold.Limit) {
 
 // endOverdue ends a permit whose limit has passed, and releases it one safety margin later.
 func (g *grant) endOverdue() {
-	g.svc.BeginRequest() // Shutdown waits for the release
+	g.svc.Drain.BeginRequest() // Shutdown waits for the release
 	ended := g.end(g.limit.Exceeded(g.lease.Name, g.callSite))
 	release := func() {
-		defer g.svc.EndRequest()
+		defer g.svc.Drain.EndRequest()
 		g.releaseAfterMargin()
 	}
 	if !ended || !g.svc.Tasks.Go(release) {
-		g.svc.EndRequest()
+		g.svc.Drain.EndRequest()
 	}
 }
 

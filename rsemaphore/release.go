@@ -95,11 +95,11 @@ func (e *Expirable) releaseExisting(ctx context.Context, ids []id) error {
 // the grace period, it returns ErrUncertain, and the release continues in the background.
 func (e *Expirable) releaseDetachable(ctx context.Context, all bool, ids []id) (int, error) {
 	var n int
-	e.svc.BeginRequest() // Shutdown waits for it
+	e.svc.Drain.BeginRequest() // Shutdown waits for it
 	waitCtx, stop := e.svc.Runner.WithGrace(ctx)
 	defer stop()
 	err, finished := task.RunDetachable(e.svc.Tasks, waitCtx.Done(), func() (err error) {
-		defer e.svc.EndRequest()
+		defer e.svc.Drain.EndRequest()
 		n, err = e.releaseMany(context.WithoutCancel(ctx), all, ids)
 		return err
 	}, nil)

@@ -119,11 +119,7 @@ func (s *Semaphore) acquire(ctx context.Context, n int64, opts []Option, blockin
 	request := s.request(n, options, blocking)
 	request.What = opAcquire
 	request.Acquirer = countAcquirer{s}
-	_, err := s.obj.Acquire(ctx, object.Caller{Kind: "semaphore", Site: hold.CallSiteAt(2)}, request)
-	if err == nil {
-		s.svc.Permits.Count(s.obj.RedisKey(), n)
-	}
-	err = s.explain(err, options)
+	err := s.explain(s.acquireCounted(ctx, hold.CallSiteAt(2), request), options)
 	isReported := false
 	defer func() {
 		if err == nil && !isReported { // the observer has called runtime.Goexit, so nobody would release them
@@ -132,6 +128,19 @@ func (s *Semaphore) acquire(ctx context.Context, n int64, opts []Option, blockin
 	}()
 	finish("", err)
 	isReported = true
+	return err
+}
+
+// acquireCounted runs a request, and counts its permits as held by this client.
+func (s *Semaphore) acquireCounted(ctx context.Context, site hold.CallSite, request wait.Request) error {
+	var acquired int64
+	s.svc.Drain.BeginPermits()
+	defer func() { s.svc.Drain.EndPermits(s.obj.RedisKey(), acquired) }()
+	_, err := s.obj.Acquire(ctx, object.Caller{Kind: "semaphore", Site: site}, request)
+	if err == nil {
+		acquired = request.Wanted
+		s.svc.Permits.Count(s.obj.RedisKey(), acquired)
+	}
 	return err
 }
 
@@ -188,6 +197,7 @@ func (s *Semaphore) release(ctx context.Context, n int64, ifExists bool) (bool, 
 		return false, err
 	}
 	s.svc.Permits.Count(s.obj.RedisKey(), -n)
+	defer s.svc.Drain.ReleasedPermits(s.obj.RedisKey(), n)
 	existed, err := s.mutateAdd(ctx, opRelease, n, s.releaseOp(n, ifExists))
 	if existed || errors.Is(err, errs.ErrUncertain) || errors.Is(err, errs.ErrUnavailable) {
 		s.svc.Emit(hold.Released{Subject: s.subject(ctx, n), Err: err})

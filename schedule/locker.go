@@ -22,8 +22,8 @@ const prefix = "gocron:"
 // The lock's name is "gocron:" followed by the job's name, so name each job with gocron.WithName. Read the package
 // comment on time zones and LimitModeWait. If the job must stop when its lock is lost, use [Once] instead.
 //
-// Stop the scheduler before holdfast.Client.Shutdown, which can't cancel the job. If the job still runs one command timeout
-// later, its lock is left to expire.
+// Stop the scheduler before holdfast.Client.Shutdown, which can't cancel the job. If the job outlasts the wait of
+// Shutdown, its lock is left to expire.
 //
 // The locker doesn't wait for other processes. gocron.AfterLockError gets the errors of rlock.Locker.TryLock, such as
 // holdfast.ErrNotAcquired if the job is running elsewhere or ran recently (see [AtLeast]).

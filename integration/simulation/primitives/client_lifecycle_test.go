@@ -54,8 +54,9 @@ func TestShutdownReleasesConcurrently(t *testing.T) {
 		permit, err := expirable.Acquire(s.Ctx)
 		require.NoError(s, err)
 
+		done := s.shutdownReleasingIn(c, bubble.RoundTrip)
 		resume := stall(s, p)
-		done := s.blocked(func() (*holdfast.Hold, error) { return nil, c.Shutdown(s.Ctx) })
+		time.Sleep(bubble.Moment)
 		for _, ctx := range append(contexts, permit.Context()) {
 			require.Error(s, ctx.Err())
 		}

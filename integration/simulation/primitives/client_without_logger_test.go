@@ -132,11 +132,6 @@ var lockMistakes = map[string]lockMistake{
 			require.ErrorIs(s, lock().Unlock(s.Ctx), holdfast.ErrNoOwner)
 		}
 	}},
-	"Shutdown with the context that stopped the process": {"context had already ended", func(s scene, c *holdfast.Client, lock, _ func() rlock.Locker) {
-		take(s, s.Ctx, lock())
-		requireLeftToExpire(s, c.Shutdown(task.CanceledContext))
-		require.NotEmpty(s, s.keys(""), "handlers may still be running")
-	}},
 	"Unlock under a later lock": {"Unlock released nothing", func(s scene, c *holdfast.Client, lock, _ func() rlock.Locker) {
 		unlockUnderLaterLock(s, s.Ctx, c, lock())
 	}},
@@ -151,16 +146,6 @@ var lockMistakes = map[string]lockMistake{
 	"a lease that is too short": {`level=ERROR msg="holdfast: hold lost"`, func(s scene, _ *holdfast.Client, lock, _ func() rlock.Locker) {
 		require.ErrorIs(s, lock().Do(s.Ctx, outlast, holdfast.Lease(time.Second)), holdfast.ErrLost)
 	}},
-}
-
-// requireLeftToExpire requires that the error of Shutdown blames nothing but its context.
-func requireLeftToExpire(s scene, err error) {
-	s.Helper()
-	require.ErrorIs(s, err, holdfast.ErrUncertain)
-	for line := range strings.Lines(err.Error()) {
-		require.Contains(s, line, " is left to expire: context canceled")
-		require.NotContains(s, line, "a request")
-	}
 }
 
 // repeatWaitInside waits for inner again and again while it holds outer, without the hold's context.
@@ -274,24 +259,6 @@ var mistakes = map[string]mistake{
 		must(c.Semaphore("a").TrySetPermits(s.Ctx, 1))
 		time.AfterFunc(lease, func() { s.Admin.FlushAll(s.Ctx) })
 		s.hang(func(ctx context.Context) error { return c.Semaphore("a").Acquire(ctx, 2) })
-	}},
-	"a permit at a Shutdown whose context has ended": {"context had already ended", func(s scene, c *holdfast.Client) {
-		defer runtime.KeepAlive(must(onePermit(c).Acquire(s.Ctx)))
-		requireLeftToExpire(s, c.Shutdown(task.CanceledContext))
-	}},
-	"a leader at a Shutdown whose context has ended": {"context had already ended", func(s scene, c *holdfast.Client) {
-		var leading sync.WaitGroup
-		defer leading.Wait()
-		leading.Go(func() {
-			assert.ErrorIs(s, c.Election("a").Run(s.Ctx, func(ctx context.Context, _ relection.Term) error {
-				defer time.Sleep(settle)
-				return outlast(ctx)
-			}), holdfast.ErrClosed)
-		})
-		time.Sleep(settle)
-		err := c.Shutdown(task.CanceledContext)
-		require.ErrorContains(s, err, `that holds "a" has not released it`)
-		require.NotContains(s, err.Error(), "reply")
 	}},
 	"a dropped permit": {`level=ERROR msg="holdfast: a permit was dropped without Release`, func(s scene, c *holdfast.Client) {
 		require.NoError(s, bubble.ErrOf(onePermit(c).Acquire(s.Ctx)))
@@ -431,10 +398,8 @@ func TestClientWithoutLoggerIsQuietAboutCorrectCode(t *testing.T) {
 			proxy.Add(faultproxy.Rule{Match: anyScript, Times: 1, Do: faultproxy.Delay(bubble.Moment)})
 			released := asyncErr(func() error { return sem.Release(s.Ctx, p.ID()) })
 			time.Sleep(bubble.Moment / 2)
-			err := c.Shutdown(task.CanceledContext)
-			require.ErrorIs(s, err, holdfast.ErrUncertain)
-			require.NotContains(s, err.Error(), p.ID())
-			<-released
+			require.NoError(s, c.Shutdown(task.CanceledContext))
+			require.NoError(s, (<-released).Err)
 		},
 		"a Shutdown with a fresh context": func(s scene) {
 			c := s.Connect()

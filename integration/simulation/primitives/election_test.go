@@ -181,7 +181,7 @@ func TestShutdownLeavesASlowLeaderToItsLease(t *testing.T) {
 		c := s.Connect()
 		require.ErrorIs(s, c.Election(watchedName).Run(s.Ctx, func(context.Context, relection.Term) error {
 			start := time.Now()
-			require.ErrorIs(s, c.Shutdown(s.Ctx), holdfast.ErrUncertain)
+			require.ErrorIs(s, c.Shutdown(noDeadline), holdfast.ErrUncertain)
 			s.RequireElapsed(start, commandTimeout, 3, "Shutdown returned") // one is the question about a restart
 			_, err := s.Connect().FencedLock(watchedName).TryLock(s.Ctx)
 			require.ErrorIs(s, err, holdfast.ErrNotAcquired)
@@ -206,7 +206,7 @@ func TestWatchEndsAtShutdown(t *testing.T) {
 		go func() { down <- c.Shutdown(s.Ctx) }()
 		_, err = next()
 		require.ErrorIs(s, err, holdfast.ErrClosed)
-		s.RequireElapsed(start, 0, 0, "Watch ended")
+		s.RequireElapsed(start, commandTimeout, 0, "Watch ended, before the release")
 		require.ErrorIs(s, <-down, holdfast.ErrUncertain)
 	})
 }

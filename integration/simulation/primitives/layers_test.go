@@ -328,18 +328,6 @@ func TestCallerWhoseContextHasEndedGetsNoPermit(t *testing.T) {
 	})
 }
 
-func TestIdempotentUnderItsOwnLockNamesTheCause(t *testing.T) {
-	play(t, func(s scene) {
-		c, owned := s.client("app"), holdfast.WithOwner(s.Ctx)
-		h := s.must(c.Lock("order").Lock(owned))
-		for ctx, isOwn := range map[context.Context]bool{h.Context(): true, owned: true, s.Ctx: false} {
-			_, err := c.Idempotent(ctx, "order", time.Hour, func(context.Context) ([]byte, error) { return nil, nil })
-			require.IsType(s, &holdfast.NotAcquiredError{}, err)
-			require.Equal(s, isOwn, strings.Contains(err.Error(), "the caller itself holds the lock"), err)
-		}
-	})
-}
-
 func TestErrorAsksForTheUnitOfAVeryShortWait(t *testing.T) {
 	playOn(t, 3, func(s scene) {
 		clients, rival := s.clients("app"), s.clients("rival")

@@ -68,9 +68,9 @@ func TestShutdownLeavesAPermitThatAnotherClientHasExtendedFurtherThanItsOwnExten
 		a, b := s.Connect(), onePermit(s.Connect())
 		id := must(onePermit(a).Acquire(s.Ctx, holdfast.Lease(time.Minute))).ID()
 		require.NoError(s, b.Extend(s.Ctx, id, time.Hour))
-		go func() { assert.NoError(s, onePermit(a).Extend(s.Ctx, id, time.Hour-time.Second)) }()
-		time.Sleep(bubble.RoundTrip / 4)
-		require.NoError(s, a.Shutdown(s.Ctx))
+		shutdown := s.shutdownReleasingIn(a, bubble.RoundTrip/4)
+		go func() { assert.NoError(s, onePermit(a).Extend(s.Ctx, id, time.Hour-time.Minute)) }()
+		require.NoError(s, (<-shutdown).Err)
 		require.NoError(s, b.Release(s.Ctx, id))
 	})
 }
@@ -87,6 +87,7 @@ func TestShutdownTellsItsOwnExtendThatAwaitsItsReplyFromALaterOne(t *testing.T) 
 		b := onePermit(s.Connect())
 		p := must(onePermit(a).Acquire(s.Ctx, holdfast.Lease(time.Minute)))
 		proxy.Add(faultproxy.Rule{Match: naming("extend"), Times: 1, Do: faultproxy.Delay(time.Second)})
+		shutdown := s.shutdownReleasingIn(a, time.Second/2)
 		go func() {
 			if c.usesPermitContext {
 				assert.ErrorIs(s, onePermit(a).Extend(p.Context(), p.ID(), time.Hour), holdfast.ErrUncertain)
@@ -99,7 +100,7 @@ func TestShutdownTellsItsOwnExtendThatAwaitsItsReplyFromALaterOne(t *testing.T) 
 		if c.otherExtends {
 			require.NoError(s, b.Extend(s.Ctx, p.ID(), time.Hour))
 		}
-		require.NoError(s, a.Shutdown(s.Ctx))
+		require.NoError(s, (<-shutdown).Err)
 		require.Equal(s, c.otherExtends, must(b.Acquired(s.Ctx)) == 1, "whether the permit is still taken")
 	})
 }
@@ -110,7 +111,9 @@ func TestShutdownFreesPermitsThatAreExtendedAllTheTime(t *testing.T) {
 		a := s.Connect()
 		sem := a.ExpirableSemaphore("a").WithLimit(20)
 		var extenders sync.WaitGroup
-		for i, p := range must(sem.AcquireN(s.Ctx, 20, holdfast.Lease(time.Minute))) {
+		permits := must(sem.AcquireN(s.Ctx, 20, holdfast.Lease(time.Minute)))
+		shutdown := s.shutdownReleasingIn(a, 5*bubble.RoundTrip)
+		for i, p := range permits {
 			extenders.Go(func() {
 				time.Sleep(time.Duration(i) * bubble.RoundTrip / 10)
 				for range 10 {
@@ -120,8 +123,7 @@ func TestShutdownFreesPermitsThatAreExtendedAllTheTime(t *testing.T) {
 				}
 			})
 		}
-		time.Sleep(5 * bubble.RoundTrip)
-		require.NoError(s, a.Shutdown(s.Ctx))
+		require.NoError(s, (<-shutdown).Err)
 		extenders.Wait()
 		require.Zero(s, must(onePermit(s.Connect()).Acquired(s.Ctx)))
 	})

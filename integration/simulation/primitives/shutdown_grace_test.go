@@ -110,7 +110,7 @@ func TestResultIsStoredInTheGrace(t *testing.T) {
 func TestGraceIsBounded(t *testing.T) {
 	t.Parallel()
 	for name, run := range graceful {
-		for timeout, grace := range map[time.Duration]time.Duration{time.Hour: commandTimeout, 2 * time.Second: time.Second} {
+		for timeout, grace := range map[time.Duration]time.Duration{time.Hour: graceTime, 2 * time.Second: time.Second} {
 			playAs(t, name+"/"+timeout.String(), func(s scene) {
 				p := s.clients("app")
 				s.must(s.client("other").Lock("busy").Lock(s.Ctx))
@@ -144,6 +144,6 @@ func TestCloseEndsTheGrace(t *testing.T) {
 		shutdown := s.blocked(func() (*holdfast.Hold, error) { return nil, p[0].Shutdown(s.Ctx) })
 		require.NoError(s, p[0].Close())
 		require.ErrorIs(s, bubble.ErrOf(s.soon(result)), holdfast.ErrClosed)
-		_, _ = s.soon(shutdown) // its error depends on which of the two releases first
+		require.ErrorIs(s, bubble.ErrOf(s.soon(shutdown)), holdfast.ErrUncertain)
 	})
 }

@@ -113,15 +113,15 @@ func TestHoldOfAFunctionThatIgnoresShutdownIsLeftToExpire(t *testing.T) {
 		s.must(p[0].Lock("unrelated").Lock(s.Ctx))
 		result := s.blocked(func() (*holdfast.Hold, error) {
 			return nil, run(s.Ctx, p, func(context.Context) error {
-				time.Sleep(2 * commandTimeout)
+				time.Sleep(3 * commandTimeout)
 				return nil
 			})
 		})
 		start := time.Now()
-		shutdown := s.blocked(func() (*holdfast.Hold, error) { return nil, process(p).shutDown(s.Ctx)[0] })
-		require.Empty(s, s.holders("unrelated"), "another hold is released at once")
+		shutdown := s.blocked(func() (*holdfast.Hold, error) { return nil, process(p).shutDown(noDeadline)[0] })
 		require.ErrorIs(s, (<-shutdown).Err, holdfast.ErrUncertain)
-		s.RequireElapsed(start, commandTimeout, 2, "Shutdown returns")
+		s.RequireElapsed(start, 2*commandTimeout, 3, "Shutdown returns")
+		require.Empty(s, s.holders("unrelated"), "another hold is released")
 		require.ErrorIs(s, run(s.timeout(time.Second), s.clients("next"), nothing), context.DeadlineExceeded, "it is still held")
 		require.ErrorIs(s, (<-result).Err, holdfast.ErrClosed)
 	})
@@ -187,7 +187,11 @@ func TestHoldInsideOrAroundAFunctionIsReleasedAfterIt(t *testing.T) {
 					shutdown := asyncErr(func() error { return p[0].Shutdown(s.Ctx) })
 					must(take(s.Ctx, s.clients("next")))
 					require.True(s, hasReturned.Load(), "the hold was taken from the function")
-					require.Less(s, time.Since(start), commitTime+bubble.Moment)
+					if placement == "inside" {
+						require.Less(s, time.Since(start), commitTime+bubble.Moment)
+					} else { // the work under it may go on
+						require.InDelta(s, commandTimeout, time.Since(start), float64(bubble.Moment))
+					}
 					require.NoError(s, (<-result).Err)
 					require.NoError(s, (<-shutdown).Err)
 				})

@@ -50,6 +50,7 @@ type failedReleases struct {
 // LogFailedRelease logs the error of a release that follows a function, whose caller gets only the function's result. It does
 // so at once, or else with others at the end of the interval.
 func (s *Services) LogFailedRelease(name string, err error) {
+	s.Drain.NoteFunctionRelease(err)
 	f := &s.failedReleases
 	f.mu.Lock()
 	wasLogging := f.isLogging

@@ -30,6 +30,14 @@ type Held struct {
 	Until time.Time
 }
 
+// A HoldSource has holds that are rechecked.
+type HoldSource interface {
+	// HeldKeys returns the keys of the holds that Held would return, or a few more.
+	HeldKeys() []string
+	// Held returns the holds whose key matches.
+	Held(matches func(key string) bool) []Held
+}
+
 // restartWatch is the state of both.
 type restartWatch struct {
 	isAsking atomic.Bool
@@ -71,8 +79,8 @@ func (s *Services) keyOfEachServer() (chosen []string) {
 	}
 	var hasSlot [keys.Slots]bool
 	hasServer := make(map[script.Server]bool)
-	for _, registry := range s.registries.Range {
-		for _, key := range registry.(Registry).HeldKeys() {
+	for _, source := range StatesOf[HoldSource](s) {
+		for _, key := range source.HeldKeys() {
 			if slot := keys.Slot(key); !hasSlot[slot] {
 				hasSlot[slot] = true
 				if server := s.Runner.Server(key); !hasServer[server] {
@@ -131,8 +139,8 @@ const (
 // and adds the others.
 func (s *Services) recheckAll(ctx context.Context, server script.Server, seen map[[2]string]bool) {
 	byRenewal := make(map[any][]Held)
-	for _, registry := range s.registries.Range {
-		for _, h := range registry.(Registry).Held(func(key string) bool { return s.Runner.Server(key) == server }) {
+	for _, source := range StatesOf[HoldSource](s) {
+		for _, h := range source.Held(func(key string) bool { return s.Runner.Server(key) == server }) {
 			if id := [2]string{h.Lease.Key, h.Lease.Field}; !seen[id] {
 				seen[id] = true
 				byRenewal[h.Lease.Renew] = append(byRenewal[h.Lease.Renew], h)

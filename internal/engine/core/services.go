@@ -1,5 +1,5 @@
 // Package core is what the primitives of one client share: its configuration and dependencies, renewal,
-// shutdown, logging and events.
+// logging and events.
 package core
 
 import (
@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/base/repeat"
 	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/conn/script"
+	"github.com/holdfast-go/holdfast/internal/engine/drain"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/numbered"
 	"github.com/holdfast-go/holdfast/internal/engine/report"
@@ -30,6 +31,7 @@ type Services struct {
 	Runner   *script.Runner
 	Tasks    *task.Group
 	Waits    *wait.Loop
+	Drain    *drain.State
 	// Scheduler has what the tickets of this client share.
 	Scheduler *sched.Scheduler
 	Watchdog  *watchdog.Watchdog
@@ -37,8 +39,6 @@ type Services struct {
 	Checks *watchdog.Watchdog
 	// Numbered sends the operations that must run at most once.
 	Numbered *numbered.Client
-	// OwnsTransport means that only the client itself can close its go-redis client.
-	OwnsTransport bool
 	// Lease is the lease of auto-renewed holds.
 	Lease time.Duration
 	// FairTimeout is how long Redis keeps the ticket of a waiter that has no maximum wait.
@@ -62,22 +62,13 @@ type Services struct {
 	Reports *report.Reporter
 	Permits report.HeldPermits
 
-	registries sync.Map   // kind -> Registry
-	events     task.Queue // events that no call of the user's caused
-	logs       logQueue
-
-	mu      sync.Mutex
-	pending int           // requests in flight that a shutdown must not cut off
-	idle    chan struct{} // closed when pending drops to 0; nil if nobody waits for that
-
-	functions functions
+	states sync.Map   // see StateOf
+	events task.Queue // events that no call of the user's caused
+	logs   logQueue
 
 	handles sync.Map // handle being resumed -> channel that is closed afterwards
 
 	failedReleases failedReleases
-
-	releaseFoundClosed atomic.Bool // see NoteReleaseError
-	hasUnstoredResult  atomic.Bool // see NoteUnstoredResult
 
 	restarts restartWatch
 

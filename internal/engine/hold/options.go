@@ -28,6 +28,8 @@ type Options struct {
 	Continues       bool          // see the option
 	Unreported      bool          // see the option
 	Inner           bool          // see Subject.Inner
+	NeedsGrace      bool          // see the option
+	FirstHoldID     uint64        // of a member: NextID when the whole call began
 	Role            Role
 	Majority        *Majority // nil unless it is for a member of a quorum
 	CallSite        CallSite  // 0 if the user called the lock directly
@@ -54,7 +56,8 @@ func (o *Options) Explain(err error) error {
 
 // ForMember returns the options that a multi lock or quorum passes to each of its members.
 //
-// Wait, UseBy, Continues and Majority are omitted, because the group decides them for each member. The minimum hold time is
+// Wait, UseBy, Continues and Majority are omitted, because the group decides them for each member. NeedsGrace is for plain locks.
+// The minimum hold time is
 // deferred and the maximum omitted, because both start only when the whole group is acquired. The result has no
 // spare capacity, so members can append to it concurrently.
 func (o *Options) ForMember() []Option {
@@ -67,6 +70,9 @@ func (o *Options) ForMember() []Option {
 	}
 	if began, end := o.CallBegan, o.CallEnd; !end.IsZero() {
 		opts = append(opts, func(o *Options) { o.CallBegan, o.CallEnd = began, end })
+	}
+	if id := o.FirstHoldID; id != 0 {
+		opts = append(opts, func(o *Options) { o.FirstHoldID = id })
 	}
 	if o.KeepsBatches {
 		opts = append(opts, func(o *Options) { o.KeepsBatches = true })
@@ -120,6 +126,9 @@ func UseBy(t time.Time) Option {
 // Continues tells a lock that its caller has had its turn, as with the first member of a multi lock. Its attempt
 // then isn't held back as new work.
 func Continues(o *Options) { o.Continues = true }
+
+// NeedsGrace tells a lock that it is for a function with a grace; see drain.Call.
+func NeedsGrace(o *Options) { o.NeedsGrace = true }
 
 // Unreported keeps a short wait out of the reports. A multi lock ends it by itself and releases its other members, so it is
 // no part of a deadlock. Ensure reports a wait of its own.

@@ -28,6 +28,8 @@ func TestForMemberHandlesEveryField(t *testing.T) {
 		CallEnd:         time.Unix(1, 0),
 		CallBegan:       time.Unix(0, 1),
 		Continues:       true,
+		NeedsGrace:      true,
+		FirstHoldID:     7,
 		GivenLease:      time.Minute,
 		GivenMinHold:    time.Hour,
 	}
@@ -43,6 +45,7 @@ func TestForMemberHandlesEveryField(t *testing.T) {
 		CallSite:        1,
 		CallEnd:         time.Unix(1, 0),
 		CallBegan:       time.Unix(0, 1),
+		FirstHoldID:     7,
 	}
 	fields := reflect.ValueOf(group)
 	for _, f := range reflect.VisibleFields(fields.Type()) {

@@ -21,3 +21,6 @@ var lastID atomic.Uint64
 
 // NewID returns a number that is greater than that of every earlier hold or permit of this process.
 func NewID() uint64 { return lastID.Add(1) }
+
+// NextID returns the least number that NewID can return from now on.
+func NextID() uint64 { return lastID.Load() + 1 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"sync/atomic"
 	"time"
 
@@ -61,7 +62,7 @@ func NewContext(parent context.Context, kind, name string, scope *owner.Scope, h
 	c := &Context{parent: parent, kind: kind, name: name, scope: scope, scopeHolder: holder, holder: holder, check: check}
 	c.Context, c.End = context.WithCancelCause(parent)
 	c.deadline, c.hasDeadline = parent.Deadline()
-	c.enclosing, _ = parent.Value(parentKey{}).(*Context)
+	c.enclosing = innermost(parent)
 	if c.enclosing != nil {
 		c.function.Store(c.enclosing.function.Load())
 	}
@@ -76,6 +77,26 @@ func NewContext(parent context.Context, kind, name string, scope *owner.Scope, h
 	}
 	return c
 }
+
+// innermost returns the context of the innermost hold or permit from which ctx derives, or nil.
+func innermost(ctx context.Context) *Context {
+	c, _ := ctx.Value(parentKey{}).(*Context)
+	return c
+}
+
+// Around yields the contexts of the holds and permits from which ctx derives, the innermost first. They may have ended.
+func Around(ctx context.Context) iter.Seq[*Context] { return innermost(ctx).outward }
+
+func (c *Context) outward(yield func(*Context) bool) {
+	for ; c != nil && yield(c); c = c.enclosing {
+	}
+}
+
+// HoldIDs returns those of the holder.
+func (c *Context) HoldIDs() []uint64 { return c.holder.HoldIDs() }
+
+// Origin returns the origin of the call that has acquired the hold.
+func (c *Context) Origin() Origin { return OriginOf(c.parent) }
 
 // Deadline implements context.Context.
 func (c *Context) Deadline() (time.Time, bool) { return c.deadline, c.hasDeadline }

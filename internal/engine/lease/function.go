@@ -4,20 +4,35 @@ import (
 	"context"
 	"iter"
 	"sync/atomic"
+	"time"
 
-	"github.com/holdfast-go/holdfast/internal/base/task"
+	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/internal/engine/owner"
 )
 
+// GraceTime is how long a function with a grace goes on after Shutdown has begun. That of Idempotent outlasts its caller as long.
+const GraceTime = 10 * time.Second
+
+// Grace says whether interrupting a function can lose its effect.
+type Grace uint8
+
+// The values of Grace.
+const (
+	NoGrace   Grace = iota
+	WithGrace       // Ensure, Idempotent and Idempotency
+)
+
 // Function is a function of the user's that holdfast runs under a hold or permit. Every context that derives from that of
-// the hold leads to it. Package core says what Shutdown does with it.
+// the hold leads to it. Package drain says what Shutdown does with it.
 type Function struct {
 	// Name is that of its hold.
 	Name   string
 	origin Origin                  // of the call that runs it
 	ctx    atomic.Pointer[Context] // nil once it has ended, so that a hold from inside it keeps no other hold reachable
-	// grace is closed when the nearest function with a grace, from this one outward, has returned. It is nil if there is none.
-	grace <-chan struct{}
+	// graceful is the nearest function with a grace, from this one outward, or nil.
+	graceful    *Function
+	isGraceOver atomic.Bool
+	isCanceled  atomic.Bool // its context may have had another cause by then
 }
 
 // Origin is where in the user's code a call was made, as far as its context shows.
@@ -30,7 +45,7 @@ type Origin struct {
 func OriginOf(ctx context.Context) Origin { return Origin{functionOf(ctx), owner.From(ctx)} }
 
 func functionOf(ctx context.Context) *Function {
-	if c, ok := ctx.Value(parentKey{}).(*Context); ok {
+	if c := innermost(ctx); c != nil {
 		return c.function.Load()
 	}
 	return nil
@@ -56,53 +71,54 @@ func (o Origin) OwnerID() string {
 }
 
 // NewFunction returns the function that is about to run with held, the context of a hold or permit. origin is that of the call
-// that runs it. If grace isn't nil, the function has a grace of its own until grace is closed.
-func NewFunction(held context.Context, name string, origin Origin, grace <-chan struct{}) *Function {
-	f := &Function{Name: name, origin: origin, grace: grace}
-	if grace == nil && origin.function != nil {
-		f.grace = origin.function.grace
+// that runs it.
+func NewFunction(held context.Context, name string, origin Origin, grace Grace) *Function {
+	f := &Function{Name: name, origin: origin}
+	if grace == WithGrace {
+		f.graceful = f
+	} else if origin.function != nil {
+		f.graceful = origin.function.graceful
 	}
-	if c, ok := held.Value(parentKey{}).(*Context); ok { // a custom Locker may have returned any context
+	if c := innermost(held); c != nil { // a custom Locker may have returned any context
 		f.ctx.Store(c)
 		c.function.Store(f)
 	}
 	return f
 }
 
+// Origin returns the origin of the call that runs f.
+func (f *Function) Origin() Origin { return f.origin }
+
 // End records that f has returned, and that its hold is released.
 func (f *Function) End() { f.ctx.Store(nil) }
 
-// Cancel cancels the context of f. Its hold goes on.
-func (f *Function) Cancel(cause error) {
+// Cancel cancels the context of f with ErrClosed. Its hold goes on.
+func (f *Function) Cancel() {
+	f.isCanceled.Store(true)
 	if c := f.ctx.Load(); c != nil {
-		c.End(cause)
+		c.End(errs.ErrClosed)
 	}
 }
 
-// IsHolding reports whether the hold of f has yet to end.
-func (f *Function) IsHolding() bool {
-	c := f.ctx.Load()
-	return c != nil && !c.holder.ExpiresAt().IsZero()
-}
+// HasOwnGrace reports whether f was created WithGrace.
+func (f *Function) HasOwnGrace() bool { return f.graceful == f }
 
-// Grace returns a channel that is closed when the grace of f ends, or nil if f has no grace now. f may be nil.
-func (f *Function) Grace() <-chan struct{} {
-	if f == nil || task.IsClosed(f.grace) {
-		return nil
-	}
-	return f.grace
-}
+// EndGrace records that a function with its own grace has returned.
+func (f *Function) EndGrace() { f.isGraceOver.Store(true) }
 
 // HasGrace reports whether ctx is that of a running function with a grace, or derives from it.
-func HasGrace(ctx context.Context) bool { return functionOf(ctx).Grace() != nil }
-
-// Around returns the IDs of the hold of f and of the holds around it, and the IDs of the explicit owners of the calls that have
-// led to f.
-func (f *Function) Around() (holdIDs []uint64, ownerIDs []string) {
-	ownerIDs = append(ownerIDs, f.origin.OwnerID())
-	for c := f.ctx.Load(); c != nil; c = c.enclosing {
-		holdIDs = append(holdIDs, c.holder.HoldIDs()...)
-		ownerIDs = append(ownerIDs, OriginOf(c.parent).OwnerID())
-	}
-	return holdIDs, ownerIDs
+func HasGrace(ctx context.Context) bool {
+	f := functionOf(ctx)
+	return f != nil && f.graceful != nil && !f.graceful.isGraceOver.Load()
 }
+
+// HoldIDs returns the IDs of the hold of f, or nil if f has ended.
+func (f *Function) HoldIDs() []uint64 {
+	if c := f.ctx.Load(); c != nil {
+		return c.HoldIDs()
+	}
+	return nil
+}
+
+// Around yields the contexts of the hold of f and of the holds around it, the innermost first.
+func (f *Function) Around() iter.Seq[*Context] { return f.ctx.Load().outward }

@@ -3,6 +3,7 @@ package lease
 import (
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
@@ -12,19 +13,13 @@ import (
 // IgnoreCancel returns a context with the values and the deadline of ctx. It isn't canceled with ctx, unless a hold or
 // permit from which ctx derives has ended. The caller must call stop.
 func IgnoreCancel(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
-	result, cancelTimer := context.WithoutCancel(ctx), func() {}
-	if deadline, ok := ctx.Deadline(); ok {
-		result, cancelTimer = context.WithDeadline(result, deadline)
-	}
-	holds := holdsAround(ctx)
-	if len(holds) == 0 {
+	result, cancelTimer := withDeadlineOf(ctx, 0)
+	g := guardOf(ctx)
+	if len(g.holds) == 0 {
 		return result, cancelTimer
 	}
 	result, cancel := context.WithCancelCause(result)
-	unwatch := context.AfterFunc(ctx, func() { cancel(awaitEnd(ctx, holds, result.Done())) })
-	if cause := endOf(ctx, holds); cause != nil { // the caller must not even start its work
-		cancel(cause)
-	}
+	unwatch := g.watch(math.MaxInt64, result.Done(), cancel)
 	return result, func() {
 		unwatch()
 		cancel(nil)
@@ -32,40 +27,94 @@ func IgnoreCancel(ctx context.Context) (_ context.Context, stop context.CancelFu
 	}
 }
 
-// holdsAround returns the contexts of the holds and permits from which ctx derives. It omits a hold that has ended without
-// canceling ctx, because context.WithoutCancel has then separated the two.
-func holdsAround(ctx context.Context) (holds []*Context) {
-	for c, _ := ctx.Value(parentKey{}).(*Context); c != nil; c = c.enclosing {
-		if c.Err() == nil || ctx.Err() != nil {
-			holds = append(holds, c)
+// OutlastCaller returns the context for f, which must not have ended. It is like that of the hold of f, but ends GraceTime after the
+// caller's context. It still ends at once with that hold, with a hold around it, and at Cancel. The caller must call stop.
+func (f *Function) OutlastCaller() (_ context.Context, stop context.CancelFunc) {
+	held := f.ctx.Load()
+	g := guardOf(held)
+	g.function = f
+	parent, cancelTimer := withDeadlineOf(held, GraceTime)
+	result := NewContext(parent, held.kind, held.name, nil, held.holder, g.ended)
+	result.Hooked = held.Hooked
+	unwatch := g.watch(GraceTime, result.Done(), result.End)
+	return result, func() {
+		unwatch()
+		result.End(errs.ErrReleased)
+		cancelTimer()
+	}
+}
+
+// withDeadlineOf returns a context that has the values of ctx, and ends only at its deadline plus extra.
+func withDeadlineOf(ctx context.Context, extra time.Duration) (context.Context, context.CancelFunc) {
+	if deadline, ok := ctx.Deadline(); ok {
+		return context.WithDeadline(context.WithoutCancel(ctx), deadline.Add(extra))
+	}
+	return context.WithoutCancel(ctx), func() {}
+}
+
+// guard tells whether a context has ended because of a hold, or only because of its caller.
+type guard struct {
+	ctx      context.Context
+	holds    []*Context // of the holds and permits from which ctx derives
+	function *Function  // whose Cancel counts like the end of a hold; may be nil
+}
+
+// guardOf omits a hold that has ended without canceling ctx, because context.WithoutCancel has then separated the two.
+func guardOf(ctx context.Context) *guard {
+	g := &guard{ctx: ctx}
+	for c := range Around(ctx) {
+		if !c.isCanceled() || ctx.Err() != nil {
+			g.holds = append(g.holds, c)
 		}
 	}
-	return holds
+	return g
+}
+
+// watch calls cancel when a hold has ended, or once ctx has been canceled for the given time. It ends when done is closed.
+func (g *guard) watch(patience time.Duration, done <-chan struct{}, cancel context.CancelCauseFunc) (unwatch func() bool) {
+	if cause := g.ended(); cause != nil { // the caller must not even start its work
+		cancel(cause)
+	}
+	return context.AfterFunc(g.ctx, func() {
+		if errors.Is(g.ctx.Err(), context.DeadlineExceeded) { // the result has a deadline of its own
+			patience = math.MaxInt64
+		}
+		cancel(g.awaitEnd(patience, done))
+	})
 }
 
 // endPoll is how often awaitEnd checks its holds.
 const endPoll = 10 * time.Millisecond
 
-// awaitEnd blocks until one of the holds around the canceled ctx has ended, and returns the cause. It returns nil when done is
+// awaitEnd blocks until one of the holds has ended or patience has passed, and returns the cause. It returns nil when done is
 // closed. It polls, because the holds' contexts may be canceled already, and a second signal would cost every hold an allocation.
-func awaitEnd(ctx context.Context, holds []*Context, done <-chan struct{}) error {
-	for {
-		delay := endPoll
-		for _, c := range holds {
+func (g *guard) awaitEnd(patience time.Duration, done <-chan struct{}) error {
+	for began := time.Now(); time.Since(began) < patience; {
+		delay := min(endPoll, patience-time.Since(began))
+		for _, c := range g.holds {
 			delay = min(delay, max(time.Until(c.holder.ExpiresAt()), time.Millisecond))
 		}
-		if cause := endOf(ctx, holds); cause != nil || !task.Sleep(delay, done) {
+		if cause := g.ended(); cause != nil || !task.Sleep(delay, done) {
 			return cause
 		}
 	}
+	return context.Cause(g.ctx)
 }
 
-// endOf returns why one of the holds around ctx has ended, or nil.
-func endOf(ctx context.Context, holds []*Context) error {
-	if cause := context.Cause(ctx); EndedByHold(ctx) && !errors.Is(cause, errs.ErrClosed) { // Shutdown cancels a hold that goes on
-		return cause
+// ended returns why one of the holds has ended, or nil.
+func (g *guard) ended() error {
+	if g.ctx.Err() == nil {
+		return nil
 	}
-	for _, c := range holds {
+	if g.function != nil && g.function.isCanceled.Load() {
+		return errs.ErrClosed
+	}
+	for _, c := range g.holds {
+		// A release cancels the context just before it ends the hold. Shutdown cancels a hold that goes on, and so does the
+		// caller's context, whatever its cause says.
+		if cause := context.Cause(c.Context); cause != nil && context.Cause(c.parent) == nil && !errors.Is(cause, errs.ErrClosed) {
+			return cause
+		}
 		if cause := c.check(); cause != nil {
 			return cause
 		}

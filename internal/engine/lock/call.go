@@ -47,7 +47,7 @@ func (c *Call) begin(ctx context.Context, sendAndUnlock func(*entry)) {
 		about.Context = ctx
 		c.endAcquire = svc.BeginAcquire(about)
 	}
-	if c.err = svc.Waits.CheckCanceled(ctx, c.entry.name); c.err == nil {
+	if c.err = svc.Waits.CheckCall(ctx, c.entry.name, c.req.call); c.err == nil {
 		c.grant, c.waiter, c.err = c.entry.submit(c.req, sendAndUnlock)
 	}
 }
@@ -115,11 +115,14 @@ func (c *Call) Close(ctx context.Context) {
 func (e *entry) nest(g *grant, scope *owner.Scope) {
 	e.lock()
 	defer e.unlock()
-	if g.isLive() {
-		e.grants.ensureIndex().enclosed.moveToEnd(g)
-	}
+	formerID := g.seq
 	g.scope = *scope
 	g.seq = hold.NewID()
+	if g.isLive() {
+		e.grants.ensureIndex().enclosed.moveToEnd(g)
+		e.svc.Drain.HoldBegan(g.forDrain())
+		e.svc.Drain.HoldEnded(formerID)
+	}
 }
 
 // PausePatience keeps the multi locks of this client from waiting for l while they hold other members, for d.

@@ -100,7 +100,7 @@
 //	retry.go       backoff after a command without a reply
 //	timer.go       the entry's timer, and the watchdog's callback
 //	server_time.go the server's clock
-//	shutdown.go    Drain and Abandon
+//	shutdown.go    the table as a drain.Registry
 //	diagnose.go    warnings about a call that waits for its own hold
 //	overlooked.go  warnings about an IsHeld or Unlock that misses its hold
 //	leak.go        holds that were dropped without Unlock

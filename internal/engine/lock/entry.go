@@ -126,8 +126,8 @@ func (e *entry) isHeld() bool {
 // holdsLocked returns the number of live and lapsed grants.
 func (e *entry) holdsLocked() counts { return e.grants.live.plus(e.lapsed.counts()) }
 
-// isClosing reports whether Close has begun, or Shutdown is past its grace. No acquire or handoff grants a hold from then on.
-func (e *entry) isClosing() bool { return task.IsClosed(e.svc.Waits.Closed) }
+// isClosing reports whether Close has begun, or Shutdown has reached its last step. No acquire or handoff grants a hold from then on.
+func (e *entry) isClosing() bool { return task.IsClosed(e.svc.Drain.Closed) }
 
 // String describes the entry in one line, for tests and failed invariants. The caller holds the mutex.
 func (e *entry) String() string {

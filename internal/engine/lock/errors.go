@@ -172,7 +172,7 @@ func (g *grant) endedError(now time.Time) error {
 
 // releasedError is endedError for a grant that has been released.
 func (g *grant) releasedError() error {
-	if g.drain == drainReleased {
+	if g.isDrained {
 		return errs.ReleasedByShutdown(g.entry.name)
 	}
 	return g.entry.errNotHeld(errs.GivenBack)

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/conn/transport"
 	"github.com/holdfast-go/holdfast/internal/engine/core"
+	"github.com/holdfast-go/holdfast/internal/engine/drain"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lease"
 	"github.com/holdfast-go/holdfast/internal/engine/sched"
@@ -60,7 +61,7 @@ func runInBubble(t *testing.T, test func(t *testing.T, s *fakeRedis)) {
 			},
 		})
 		rdb.AddHook(s)
-		log, tasks, closed := slog.New(slog.DiscardHandler), task.NewGroup(), make(chan struct{})
+		log, tasks, state := slog.New(slog.DiscardHandler), task.NewGroup(), drain.New(drain.Config{Registries: func() []drain.Registry { return core.StatesOf[drain.Registry](s.Services) }})
 		s.Services = &core.Services{
 			ClientID: "c",
 			Runner:   transport.New(rdb, transport.Config{Log: log, Tasks: tasks}).Runner(),
@@ -68,9 +69,9 @@ func runInBubble(t *testing.T, test func(t *testing.T, s *fakeRedis)) {
 			Waits: &wait.Loop{
 				Poll:           time.Minute,
 				CommandTimeout: 3 * time.Second,
-				Stopped:        closed,
-				Closed:         closed,
+				Drain:          state,
 			},
+			Drain:          state,
 			Watchdog:       watchdog.New(watchdog.Config{Lease: 30 * time.Second, Batch: 100, Renew: renewNone, Tasks: tasks}),
 			Checks:         watchdog.New(watchdog.Config{Lease: 30 * time.Second, Batch: 100, Renew: renewNone, Tasks: tasks}),
 			Lease:          30 * time.Second,
@@ -88,8 +89,7 @@ func runInBubble(t *testing.T, test func(t *testing.T, s *fakeRedis)) {
 			Done:              tasks.Done(),
 		}
 		s.close = sync.OnceFunc(func() {
-			close(closed)
-			s.Abandon()
+			state.Abandon(context.Background())
 		})
 		s.defineKinds()
 		defer func() {

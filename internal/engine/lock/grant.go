@@ -50,10 +50,10 @@ type grant struct {
 
 	// Guarded by the entry's mutex.
 	state          grantState
-	isParent       bool // another grant has re-entered it
-	hasRead        bool // it is the root of a read hold that has re-entered
-	releasing      bool // an Unlock is canceling its context before a handoff; stays set
-	drain          drainState
+	isParent       bool         // another grant has re-entered it
+	hasRead        bool         // it is the root of a read hold that has re-entered
+	releasing      bool         // an Unlock is canceling its context before a handoff; stays set
+	isDrained      bool         // Shutdown releases it instead of its holder
 	parent         *grant       // the nearest hold that it re-entered and that was live when last checked; may be nil
 	lostReentries  []*grant     // those that lapsed while it was live, until they are unlocked; see lapsed_reentry.go
 	chain          counts       // live grants among it and its ancestors, as of chainEpoch
@@ -98,6 +98,7 @@ func (e *entry) addGrantLocked(now time.Time, req *request, parent *grant, token
 		tracker:    e.svc.NewTracker(about, now),
 	}
 	e.grants.add(g)
+	e.svc.Drain.HoldBegan(g.forDrain())
 	if parent != nil && parent.maxHold().IsSet() { // the parent may be released first
 		e.setLimitLocked(now, g, parent.maxHold())
 	}
@@ -180,6 +181,7 @@ func (e *entry) endGrantLocked(g *grant, cause error) (previous grantState) {
 		return previous
 	}
 	e.grants.end(g)
+	e.svc.Drain.HoldEnded(g.seq)
 	g.passLostReentries()
 	g.cause = cause
 	g.lease.users[g.kind.Mode]--

@@ -306,6 +306,9 @@ func (e *entry) waitForOp(ctx context.Context, op *pendingOp, opName string, can
 			ctx = lease.Outside(ctx)
 			ctxDone = ctx.Done()
 		case <-e.svc.Tasks.Done():
+			if len(op.done) > 0 { // Shutdown closes the client as soon as Redis has confirmed the last release
+				continue
+			}
 			return fmt.Errorf("%w: %s %s", errs.ErrClosed, opName, errs.Quote(e.name))
 		}
 	}

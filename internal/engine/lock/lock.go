@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/engine/core"
+	"github.com/holdfast-go/holdfast/internal/engine/drain"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lease"
 	"github.com/holdfast-go/holdfast/internal/engine/object"
@@ -103,6 +104,7 @@ func (l *Lock) newRequest(ctx context.Context, site hold.CallSite, opts []hold.O
 		kind:            l.kind,
 		scope:           *scope,
 		origin:          lease.OriginOf(ctx),
+		call:            drain.Call{FirstHoldID: cmp.Or(o.FirstHoldID, hold.NextID()), NeedsGrace: o.NeedsGrace},
 		lease:           cmp.Or(o.Lease, l.svc.Lease),
 		minHold:         o.MinHold,
 		maxHold:         o.MaxHold,
@@ -170,8 +172,9 @@ func (e *entry) submit(req *request, sendAndUnlock func(*entry)) (*grant, *waite
 
 // waitForGrant blocks until w has its result, its wait times out, ctx ends or the client closes.
 func (e *entry) waitForGrant(ctx context.Context, w *waiter) (*grant, error) {
+	isRefused := func() bool { return e.svc.Drain.Refuses(ctx, w.req.call) }
 	if task.IsClosed(w.done) { // the caller sent the command inline
-		if ctx.Err() != nil {
+		if ctx.Err() != nil || w.grant != nil && isRefused() {
 			return nil, e.cancelWaiter(ctx, w)
 		}
 		return w.grant, w.err
@@ -183,17 +186,20 @@ func (e *entry) waitForGrant(ctx context.Context, w *waiter) (*grant, error) {
 	case w.req.maxWait > 0:
 		timeout = time.After(w.req.maxWait - waited)
 	}
-	for closed := e.svc.Waits.ClosedFor(ctx); ; {
+	for closing := e.svc.Drain.Stopped; ; {
 		select {
 		case <-w.done:
-			if w.grant != nil && (task.IsClosed(ctx.Done()) || task.IsClosed(closed)) { // select chooses at random if both are ready
+			if w.grant != nil && (task.IsClosed(ctx.Done()) || isRefused()) { // select chooses at random if both are ready
 				return nil, e.cancelWaiter(ctx, w)
 			}
 			return w.grant, w.err
 		case <-ctx.Done():
 			return nil, e.cancelWaiter(ctx, w)
-		case <-closed:
-			return nil, e.cancelWaiter(ctx, w)
+		case <-closing:
+			if isRefused() {
+				return nil, e.cancelWaiter(ctx, w)
+			}
+			closing = e.svc.Drain.Closed
 		case <-timeout:
 			extra, err := e.timeOutWaiter(w)
 			if err != nil {
@@ -206,7 +212,7 @@ func (e *entry) waitForGrant(ctx context.Context, w *waiter) (*grant, error) {
 
 // cancelWaiter withdraws w because ctx has ended or the client is closing, and returns the call's error.
 func (e *entry) cancelWaiter(ctx context.Context, w *waiter) error {
-	cancelErr := e.svc.Waits.CheckCanceled(ctx, e.name)
+	cancelErr := e.svc.Waits.CheckCall(ctx, e.name, w.req.call)
 	e.lock()
 	defer e.unlock()
 	return e.cancelWaiterLocked(time.Now(), w, cancelErr)

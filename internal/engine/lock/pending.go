@@ -298,7 +298,7 @@ func (e *entry) afterReleaseLocked(subscribers int) {
 // onReleaseErrorLocked handles a release that got no reply, or an error reply. It is retried in both cases.
 func (e *entry) onReleaseErrorLocked(now time.Time, c *command, reply script.Reply) {
 	e.claim.releaseFailed(reply.MaybeRan)
-	e.svc.NoteReleaseError(reply.Err)
+	e.svc.Drain.NoteReleaseError(reply.Err)
 	if !reply.ShouldRetry() {
 		e.active.retry.onReleaseRejected(now)
 		e.completeOpsLocked(c.ops, rejectionError(reply))

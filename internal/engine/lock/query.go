@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/engine/core"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
@@ -118,12 +119,13 @@ func (l *Lock) TTL(ctx context.Context) (time.Duration, error) {
 // Channel returns the channel on which releases are published.
 func (l *Lock) Channel() string { return l.kind.Channel(l.obj.RedisKey()) }
 
-// HeldLocally reports whether this client has a hold of this kind in the given role, and isn't closing. It sends nothing.
+// HeldLocally reports whether this client has a hold of this kind in the given role, and Shutdown hasn't canceled its
+// functions. It sends nothing.
 func (l *Lock) HeldLocally(role hold.Role) bool {
 	e := l.lockEntry()
 	defer e.unlockAndUnref()
 	e.expireLocked(time.Now())
-	return !e.isClosing() && slices.ContainsFunc(e.grants.list(), func(g *grant) bool { return g.kind == l.kind && g.role == role })
+	return !task.IsClosed(e.svc.Drain.Canceled) && slices.ContainsFunc(e.grants.list(), func(g *grant) bool { return g.kind == l.kind && g.role == role })
 }
 
 // Site identifies a lock across clients. Multi locks and quorums use it to find duplicate and invalid members.

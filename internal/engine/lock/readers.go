@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/engine/sched"
 )
 
@@ -53,7 +54,9 @@ func (e *entry) joinReadersLocked(now time.Time, req *request) *grant {
 		return nil
 	case !e.lineLocked(lineExclusive).isEmpty() || e.holdsBlockLocked(Read): // a local writer waits or holds
 		return nil
-	case e.transfer != nil || e.isClosing() || !e.leaseIsFreshLocked(now):
+	case e.transfer != nil || !e.leaseIsFreshLocked(now):
+		return nil
+	case task.IsClosed(e.svc.Drain.Stopped): // only a waiter checks after its grant whether Shutdown refuses it
 		return nil
 	}
 	g := e.addGrantInMemoryLocked(now, req, e.liveEnclosingLocked(&req.scope))

@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/conn/throttle"
+	"github.com/holdfast-go/holdfast/internal/engine/drain"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lease"
 	"github.com/holdfast-go/holdfast/internal/engine/owner"
@@ -16,6 +17,7 @@ type request struct {
 	kind            *Kind
 	scope           owner.Scope
 	origin          lease.Origin
+	call            drain.Call
 	lease           time.Duration
 	minHold         time.Duration // see rlock.AtLeast
 	maxHold         time.Duration // see rlock.AtMost

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// HeldKeys implements core.Registry.
+// HeldKeys implements core.HoldSource.
 func (t *table) HeldKeys() (keys []string) {
 	for _, e := range t.snapshot() {
 		e.lock()
@@ -20,7 +20,7 @@ func (t *table) HeldKeys() (keys []string) {
 	return keys
 }
 
-// Held implements core.Registry. All grants of an entry share its holder ID, so one recheck covers them.
+// Held implements core.HoldSource. All grants of an entry share its holder ID, so one recheck covers them.
 func (t *table) Held(matches func(key string) bool) (held []core.Held) {
 	for _, e := range t.snapshot() {
 		if !matches(e.id.key) {

@@ -4,61 +4,60 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/internal/base/task"
-	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/engine/core"
+	"github.com/holdfast-go/holdfast/internal/engine/drain"
 )
 
-// drainState is what Shutdown has done about a grant.
-type drainState uint8
-
-const (
-	drainNone     drainState = iota
-	drainDeferred            // it releases the grant after the functions that rely on it
-	drainReleased            // it releases the grant instead of its holder
+var (
+	_ drain.Registry  = (*table)(nil)
+	_ core.HoldSource = (*table)(nil)
 )
 
-// Drain implements core.Registry. Each entry counts as a request in flight until Redis has confirmed that nothing of this
-// client is left.
-func (t *table) Drain(ctx context.Context, d *core.Drainage) error {
-	entries := t.snapshot()
-	return errors.Join(task.Each(len(entries), core.DrainConcurrency, func(i int) error { return entries[i].drain(ctx, d) })...)
+func (g *grant) forDrain() drain.Hold {
+	return drain.Hold{ID: g.seq, Name: g.entry.name, Origin: g.origin}
 }
 
-// drain releases the holds of one lock concurrently.
-func (e *entry) drain(ctx context.Context, d *core.Drainage) (failed error) {
-	for grants := e.grantsToDrain(d); len(grants) > 0; grants = e.grantsToDrain(d) {
-		if ctx.Err() != nil {
-			return errors.Join(failed, fmt.Errorf("%w: %s is left to expire: %w", errs.ErrUncertain, errs.Quote(e.name), script.ReleaseContextError(ctx)))
+// ListHolds implements drain.Registry.
+func (t *table) ListHolds() {
+	for _, e := range t.snapshot() {
+		e.lock()
+		for g := range e.grants.backward() {
+			t.svc.Drain.HoldBegan(g.forDrain())
 		}
-		results := task.Each(len(grants), len(grants), func(i int) error { return grants[i].releaseForShutdown(ctx) })
-		failed = cmp.Or(failed, cmp.Or(results...)) // the releases share their commands, and so their errors
+		e.unlock()
 	}
-	return failed
 }
 
-// grantsToDrain returns the grants to release now, and passes the release of the others to d.
-func (e *entry) grantsToDrain(d *core.Drainage) (grants []*grant) {
+// Release implements drain.Registry. Each entry counts as a request in flight until Redis has confirmed that nothing of this
+// client is left.
+func (t *table) Release(ctx context.Context, isReliedOn func(drain.Hold) bool) []error {
+	entries := t.snapshot()
+	return task.Each(len(entries), drain.Concurrency, func(i int) error {
+		if ctx.Err() != nil {
+			return nil
+		}
+		grants := entries[i].grantsToRelease(isReliedOn)
+		results := task.Each(len(grants), len(grants), func(i int) error { return grants[i].releaseForShutdown(ctx) })
+		return cmp.Or(results...) // the releases share their commands, and so their errors
+	})
+}
+
+// grantsToRelease returns the live grants that aren't relied on, the latest first.
+func (e *entry) grantsToRelease(isReliedOn func(drain.Hold) bool) (grants []*grant) {
 	e.lock()
 	defer e.unlock()
-	isReliedOn := func(g lapsedGrant) bool { return len(d.Reliant(g.seq, g.origin)) > 0 }
-	if (e.sending || e.lapsed != nil) && !slices.ContainsFunc(e.lapsed.grants(), isReliedOn) {
+	keepsMargin := func(g lapsedGrant) bool { return isReliedOn(g.forDrain()) }
+	if (e.sending || e.lapsed != nil) && !slices.ContainsFunc(e.lapsed.grants(), keepsMargin) {
 		e.dropMarginsLocked() // live holds get no margin from Shutdown either
 		e.wakeSenderLocked()
 	}
 	for g := range e.grants.backward() {
-		if g.drain == drainDeferred {
-			continue
-		}
-		if ends := d.Reliant(g.seq, g.origin); len(ends) > 0 {
-			g.drain = drainDeferred
-			d.ReleaseAfter(ends, g.releaseForShutdown)
-		} else {
+		if !isReliedOn(g.forDrain()) {
 			grants = append(grants, g)
 		}
 	}
@@ -75,23 +74,21 @@ func (g *grant) releaseForShutdown(ctx context.Context) error {
 		e.unlock()
 		return nil
 	}
-	if !g.releasing {
-		g.drain = drainReleased
-	}
+	g.isDrained = g.isDrained || !g.releasing
 	if err := e.releaseAndUnlock(ctx, now, g, canceled); !errors.Is(err, errs.ErrNotHeld) {
 		return err
 	}
 	return nil
 }
 
-// Remainder implements core.Registry.
-func (t *table) Remainder() (left core.Remainder) {
+// HeldRequests implements drain.Registry.
+func (t *table) HeldRequests() (n int) {
 	for _, e := range t.snapshot() {
 		if e.isKept() {
-			left.Locks++
+			n++
 		}
 	}
-	return left
+	return n
 }
 
 // isKept reports whether the entry has a grant that no call is releasing.
@@ -101,8 +98,8 @@ func (e *entry) isKept() bool {
 	return slices.ContainsFunc(e.grants.list(), func(g *grant) bool { return !g.releasing })
 }
 
-// Abandon implements core.Registry. It ends all holds locally and leaves their keys to expire.
-func (t *table) Abandon() {
+// Abandon implements drain.Registry.
+func (t *table) Abandon(ctx context.Context) {
 	anyTickets := false
 	for _, e := range t.snapshot() {
 		if e.abandon() {
@@ -110,7 +107,7 @@ func (t *table) Abandon() {
 		}
 	}
 	if anyTickets {
-		t.svc.WaitIdle(context.Background(), core.LeaveTimeout)
+		t.svc.Drain.WaitIdle(ctx, drain.LeaveTimeout)
 	}
 }
 

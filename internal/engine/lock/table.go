@@ -37,9 +37,7 @@ type ownerKey struct {
 
 // tableFor returns the table of a client.
 func tableFor(svc *core.Services) *table {
-	return svc.Registry("lock", func() core.Registry {
-		return &table{svc: svc, entries: make(map[entryKey]*entry)}
-	}).(*table)
+	return core.StateOf(svc, func() *table { return &table{svc: svc, entries: make(map[entryKey]*entry)} })
 }
 
 // ref returns the entry of a lock, creating it if necessary. The caller must call unref.
@@ -50,7 +48,7 @@ func (t *table) ref(id entryKey, name string) *entry {
 	if e == nil {
 		e = &entry{table: t, svc: t.svc, id: id, name: name}
 		t.entries[id] = e
-		t.svc.BeginRequest() // Shutdown waits until the entry is gone
+		t.svc.Drain.BeginRequest() // Shutdown waits until the entry is gone
 		t.svc.Reports.Wake()
 	}
 	e.refs.Add(1)
@@ -73,7 +71,7 @@ func (e *entry) unref() {
 	if !e.isHeldLocked() && t.entries[e.id] == e {
 		e.stopTimerLocked()
 		delete(t.entries, e.id)
-		t.svc.EndRequest()
+		t.svc.Drain.EndRequest()
 	}
 }
 

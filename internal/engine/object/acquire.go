@@ -42,8 +42,8 @@ func (o *Object) Await(ctx context.Context, op string, caller Caller, spec wait.
 	if err := o.ValidateOpen(ctx, op); err != nil {
 		return err
 	}
-	o.Svc.BeginRequest()
-	defer o.Svc.EndRequest()
+	o.Svc.Drain.BeginRequest()
+	defer o.Svc.Drain.EndRequest()
 	defer o.BeginWait(ctx, caller, spec.Blocking || spec.Wait > 0)()
 	spec.Name = o.name
 	return o.Svc.Waits.Acquire(ctx, spec)
@@ -60,8 +60,8 @@ func (o *Object) Acquire(ctx context.Context, caller Caller, request wait.Reques
 	if err := o.ValidateAcquire(ctx, request.What); err != nil {
 		return wait.Grant{}, err
 	}
-	o.Svc.BeginRequest()
-	defer o.Svc.EndRequest()
+	o.Svc.Drain.BeginRequest()
+	defer o.Svc.Drain.EndRequest()
 	key, variant := request.Key, request.Variant
 	caller.lastError = func() error { return cmp.Or(sender{o}.LastError(), o.Svc.Waits.LastError(key, variant)) }
 	defer o.BeginWait(ctx, caller, request.Blocking || request.Wait > 0)()
@@ -110,13 +110,13 @@ func (s sender) Submit(b numbered.Batch) bool {
 	svc, onReplies := s.obj.Svc, b.OnReplies
 	b.Target = s.obj.target
 	b.OnReplies = func(replies []numbered.Reply) {
-		defer svc.EndRequest()
+		defer svc.Drain.EndRequest()
 		onReplies(replies)
 	}
-	svc.BeginRequest()
+	svc.Drain.BeginRequest()
 	submitted := svc.Numbered.Submit(b)
 	if !submitted {
-		svc.EndRequest()
+		svc.Drain.EndRequest()
 	}
 	return submitted
 }

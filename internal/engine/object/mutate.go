@@ -86,7 +86,7 @@ func (o *Object) warnIfRefused(onCancel numbered.OnCancel, reply numbered.Reply)
 	case errors.Is(reply.Err, errs.ErrDenied) && !script.Temporary(reply.Err):
 		o.Svc.WarnRefusedRelease(0, o.name, reply.Err)
 	default:
-		o.Svc.NoteReleaseError(reply.Err)
+		o.Svc.Drain.NoteReleaseError(reply.Err)
 	}
 }
 
@@ -108,13 +108,13 @@ func (o *Object) Send(ctx context.Context, op string, call script.Call) (script.
 func (o *Object) send(ctx context.Context, operation numbered.Operation, onLateResult func(numbered.Reply)) numbered.Reply {
 	operation.Target = o.target
 	operation.OnLateResult = func(reply numbered.Reply) {
-		defer o.Svc.EndRequest()
+		defer o.Svc.Drain.EndRequest()
 		onLateResult(reply)
 	}
-	o.Svc.BeginRequest()
+	o.Svc.Drain.BeginRequest()
 	reply := o.Svc.Numbered.Do(ctx, operation)
 	if !reply.Canceled {
-		o.Svc.EndRequest()
+		o.Svc.Drain.EndRequest()
 	}
 	return reply
 }

@@ -61,7 +61,7 @@ func Watch[T any](ctx context.Context, o *Object, newView func() View[T]) iter.S
 			case <-watcher.Next(err):
 			case <-time.After(min(ttl+sched.Rounding, waits.Poll)):
 			case <-ctx.Done(): // the next poll returns the error
-			case <-waits.Closed:
+			case <-waits.Drain.Canceled:
 				yield(none, fmt.Errorf("%w: watching %s", errs.ErrClosed, errs.Quote(o.name)))
 				return
 			}

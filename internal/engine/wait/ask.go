@@ -47,7 +47,7 @@ func (a *ask) choose(limit int) {
 	q.loop.mu.Lock()
 	defer q.loop.mu.Unlock()
 	q.state = inFlight
-	if q.yields || task.IsClosed(q.loop.Closed) {
+	if q.yields || task.IsClosed(q.loop.Drain.Closed) {
 		q.yields = false
 		return
 	}

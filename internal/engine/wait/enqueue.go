@@ -70,14 +70,7 @@ func (l *Loop) Enqueue(ctx context.Context, r Request) (Grant, error) {
 
 // block returns false if timeout fires before the wait ends.
 func (l *Loop) block(ctx context.Context, w *waiter, timeout <-chan time.Time) bool {
-	select {
-	case <-w.done:
-	case <-ctx.Done():
-	case <-l.ClosedFor(ctx):
-	case <-timeout:
-		return false
-	}
-	return true
+	return !l.Block(ctx, w.done, timeout)
 }
 
 // awaitReply is block for a single attempt, which ends at its command timeout.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfast-go/holdfast/internal/engine/drain"
 	"github.com/holdfast-go/holdfast/internal/engine/sched"
 )
 
@@ -55,7 +56,8 @@ type fixture struct {
 
 func newFixture(handler func(ctx context.Context, who string, until time.Time) (Outcome, error)) *fixture {
 	b := &fixture{created: time.Now(), closed: make(chan struct{}), handler: handler}
-	b.Loop = &Loop{Poll: poll, CommandTimeout: commandTimeout, Stopped: b.closed, Closed: b.closed}
+	b.Loop = &Loop{Poll: poll, CommandTimeout: commandTimeout, Drain: drain.New(drain.Config{})}
+	b.Drain.Stopped, b.Drain.Closed = b.closed, b.closed
 	b.Scheduler = &sched.Scheduler{
 		ClientID:          "client",
 		Poll:              poll,

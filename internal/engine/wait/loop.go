@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/conn/throttle"
+	"github.com/holdfast-go/holdfast/internal/engine/drain"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
-	"github.com/holdfast-go/holdfast/internal/engine/lease"
 	"github.com/holdfast-go/holdfast/internal/engine/sched"
 )
 
@@ -66,8 +66,7 @@ type Loop struct {
 	Poll      time.Duration
 	// CommandTimeout limits the single attempt of a caller that doesn't wait.
 	CommandTimeout time.Duration
-	// Stopped is closed when Shutdown or Close begins, and Closed after the grace of Shutdown. See ClosedFor.
-	Stopped, Closed <-chan struct{}
+	Drain          *drain.State
 	// ReplyTime returns how long a reply may take on the current link. It may be nil.
 	ReplyTime func() time.Duration
 	// OnUnset is called, under the mutex, for a call that is blocked because a semaphore's number of permits isn't set.
@@ -93,21 +92,36 @@ func noReplyError(name string) error {
 	return fmt.Errorf("%w: %s: the wait timed out without a reply", errs.ErrUnavailable, errs.Quote(name))
 }
 
-// ClosedFor returns the channel that ends the acquisitions of a call with ctx, because the client is closing.
-func (l *Loop) ClosedFor(ctx context.Context) <-chan struct{} {
-	if lease.HasGrace(ctx) {
-		return l.Closed
-	}
-	return l.Stopped
-}
-
 // CheckCanceled returns an error if the client is closing for ctx, or ctx is canceled.
 func (l *Loop) CheckCanceled(ctx context.Context, name string) error {
+	return l.CheckCall(ctx, name, drain.Call{})
+}
+
+// CheckCall is CheckCanceled for any drain.Call.
+func (l *Loop) CheckCall(ctx context.Context, name string, c drain.Call) error {
 	switch {
-	case task.IsClosed(l.Stopped) && task.IsClosed(l.ClosedFor(ctx)):
+	case l.Drain.Refuses(ctx, c):
 		return fmt.Errorf("%w: waiting for %s", errs.ErrClosed, errs.Quote(name))
 	case ctx.Err() != nil:
 		return errs.Failed("waiting for", name, script.ContextError(ctx), false)
 	}
 	return nil
+}
+
+// Block blocks until done is closed, timeout fires, ctx is canceled or the client is closing for ctx. It reports whether timeout
+// has fired. Both channels may be nil.
+func (l *Loop) Block(ctx context.Context, done <-chan struct{}, timeout <-chan time.Time) (timedOut bool) {
+	for closing := l.Drain.Stopped; ; closing = l.Drain.Closed {
+		select {
+		case <-done:
+		case <-ctx.Done():
+		case <-closing:
+			if !l.Drain.Refuses(ctx, drain.Call{}) {
+				continue
+			}
+		case <-timeout:
+			return true
+		}
+		return false
+	}
 }

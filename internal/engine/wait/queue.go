@@ -134,14 +134,14 @@ func (q *queue) advanceLocked() {
 	if at := q.contender.RefreshAt(); q.state == idle && q.last.err == nil && !at.IsZero() && at.Before(q.timerAt) {
 		q.wakeAtLocked(at)
 	}
-	if q.state != idle || task.IsClosed(q.loop.Closed) {
+	if q.state != idle || task.IsClosed(q.loop.Drain.Closed) {
 		return
 	}
 	if q.due || (q.last.err == nil && q.mayFitLocked()) {
 		a := &ask{queue: q}
 		q.state = submitted
 		q.submittedAt = time.Now()
-		// Submit fails only after Loop.Closed has ended all waits.
+		// Submit fails only after drain.State.Closed has ended all waits.
 		q.sender.Submit(numbered.Batch{Work: q.newWork, Build: a.build, OnReplies: a.decode, OnStuck: q.failAll})
 	}
 }

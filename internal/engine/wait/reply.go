@@ -125,7 +125,7 @@ func (a *ask) record() (undos []func()) {
 			undos = append(undos, func() { at.undo(used, at.result.Granted, func() {}) })
 		}
 	}
-	if !task.IsClosed(q.loop.Closed) { // else the others end with ErrClosed
+	if !task.IsClosed(q.loop.Drain.Closed) { // else the others end with ErrClosed
 		if v, decided := a.judgeLocked(now); decided {
 			q.last = v
 			q.applyVerdictLocked(now, status)

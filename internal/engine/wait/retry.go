@@ -83,7 +83,7 @@ func (c *caller) retry() error {
 
 // alternate sleeps and makes attempts until the wait ends.
 func (c *caller) alternate(messages <-chan struct{}, poll *sharedPoll) error {
-	granted := poll.nextGrant()
+	granted, closing := poll.nextGrant(), c.loop.Drain.Stopped
 	for {
 		isPoll := false
 		select {
@@ -96,7 +96,8 @@ func (c *caller) alternate(messages <-chan struct{}, poll *sharedPoll) error {
 		case <-c.timeout:
 			return c.finalTry()
 		case <-c.ctx.Done(): // the next attempt returns the error
-		case <-c.loop.ClosedFor(c.ctx):
+		case <-closing: // likewise, unless the call is admitted
+			closing = c.loop.Drain.Closed
 		}
 		granted = poll.nextGrant() // before the attempt, which may miss what another caller finds
 		done, err := c.attempt()

@@ -9,8 +9,13 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
+	"github.com/holdfast-go/holdfast/internal/engine/lease"
 	"github.com/holdfast-go/holdfast/internal/engine/owner"
 )
+
+// maxOrphanTime is how long a creation without AtMost goes on after its caller has left. It may rely on that caller's deadline,
+// and would otherwise block every later call.
+const maxOrphanTime = 10 * time.Minute
 
 // attemptState is how an attempt of Ensure ended.
 type attemptState int
@@ -48,22 +53,28 @@ func (e *ensurer[T]) attempt(ctx context.Context, loadFirst bool, seal func(), r
 		return
 	}
 	a.state, a.err = attemptCallerFailed, errGoexit // unless TryLock returns: it calls the observer
-	h, err := e.lock.TryLock(withOwnOwner(context.WithoutCancel(ctx)), e.options.CallSite, e.singleAttempt, hold.Unreported)
+	h, err := e.lock.TryLock(withOwnOwner(context.WithoutCancel(ctx)), e.options.CallSite, e.singleAttempt, hold.Unreported, hold.NeedsGrace)
 	if err != nil {
-		a.state, a.err = attemptNotLocked, err
+		a.err = err
+		if !errors.Is(err, errs.ErrClosed) { // Shutdown may still admit another caller
+			a.state = attemptNotLocked
+		}
 		return
 	}
-	svc, grace := e.lock.Object().Svc, make(chan struct{})
+	svc := e.lock.Object().Svc
 	e.isCreating.Store(true) // first, so that the caller never leaves a creation that has a grace
-	end, err := svc.Protect(ctx, h, grace)
-	defer end()
-	defer close(grace)
+	f, err := svc.Drain.Protect(ctx, h, lease.WithGrace)
+	defer svc.Drain.EndFunction(f)
+	defer svc.Drain.EndGrace(f)
 	if err != nil {
 		a.err = err
 		svc.ReleaseOrLog(context.WithoutCancel(ctx), h)
 		return
 	}
 	e.endWait(nil) // creating isn't waiting
+	if e.options.MaxHold == 0 {
+		defer context.AfterFunc(e.waiting, func() { h.SetLimit(hold.NewLimit(maxOrphanTime)) })()
+	}
 	stop := context.AfterFunc(h.Context(), func() {
 		err := fmt.Errorf("holdfast: ensure %s: %w", errs.Quote(e.lock.Name()), context.Cause(h.Context()))
 		results <- attempt[T]{by: e, state: attemptCallerFailed, err: err}
@@ -110,7 +121,7 @@ func (e *ensurer[T]) recoverInto(a *attempt[T]) {
 
 // isLive reports whether the caller, whose context is given, still waits for a result.
 func (e *ensurer[T]) isLive(caller context.Context) bool {
-	return caller.Err() == nil && !e.hasLeft.Load()
+	return caller.Err() == nil && e.waiting.Err() == nil
 }
 
 // loadInto calls load with ctx, and reports whether that ends the attempt. An error isn't shared if the caller has left,

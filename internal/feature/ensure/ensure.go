@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lock"
 	"github.com/holdfast-go/holdfast/internal/engine/object"
@@ -52,8 +53,8 @@ type ensurer[T any] struct {
 	load    func(context.Context) (T, bool, error)
 	create  func(context.Context) (T, error)
 	options hold.Options
-	waitEnd time.Time   // zero unless the option Wait is set
-	hasLeft atomic.Bool // the call has returned
+	waitEnd time.Time       // zero unless the option Wait is set
+	waiting context.Context // ends at the latest when the call returns
 	// isCreating means that its own attempt has the lock. Shutdown then ends the call only by canceling that attempt.
 	isCreating atomic.Bool
 
@@ -70,9 +71,9 @@ func (e *ensurer[T]) endWait(err error) {
 
 // await makes an attempt now and after each release of the lock, until one ends the call.
 func (e *ensurer[T]) await(ctx context.Context) (T, error) {
-	defer e.hasLeft.Store(true)
 	waitCtx, breakWait := context.WithCancelCause(ctx) // the user's functions don't get it
 	defer breakWait(nil)
+	e.waiting = waitCtx
 	var last attempt[T]
 	hasWaited := false
 	try := func(_ context.Context, deadline time.Time) (wait.Outcome, error) { // the deadline must not cancel create
@@ -142,7 +143,7 @@ func (e *ensurer[T]) share(ctx, waitCtx context.Context, deadline time.Time, loa
 	for earlier := e.flights.begun.Load(); ; loadFirst = true {
 		results, isOwn := e.join(ctx, key, loadFirst)
 		waitPassed, deadlinePassed := timerAt(e.waitEnd), timerAt(deadline)
-		for isRunning, closed := true, waits.ClosedFor(ctx); isRunning; {
+		for isRunning, closing := true, waits.Drain.Stopped; isRunning; {
 			select {
 			case result := <-results:
 				a := result.Val.(attempt[T])
@@ -160,8 +161,10 @@ func (e *ensurer[T]) share(ctx, waitCtx context.Context, deadline time.Time, loa
 					return e.timedOut(), nil
 				}
 			case <-waitCtx.Done():
-			case <-closed:
-				closed = nil
+			case <-closing:
+				if closing = waits.Drain.Closed; task.IsClosed(closing) {
+					closing = nil
+				}
 			}
 			if e.isCreating.Load() && waitCtx.Err() == nil {
 				continue

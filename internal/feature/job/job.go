@@ -99,12 +99,12 @@ func Run(ctx context.Context, l *lock.Lock, job Job, site hold.CallSite) (result
 		case <-time.After(delay):
 		case <-p.success.changed:
 		case <-ctx.Done():
-		case <-obj.Svc.Waits.Stopped:
+		case <-obj.Svc.Drain.Stopped:
 		}
 		if ctx.Err() != nil {
 			return fmt.Errorf("holdfast: run %s: %w", errs.Quote(l.Name()), script.ContextError(ctx))
 		}
-		if task.IsClosed(obj.Svc.Waits.Stopped) {
+		if task.IsClosed(obj.Svc.Drain.Stopped) {
 			return fmt.Errorf("%w: run %s", errs.ErrClosed, errs.Quote(l.Name()))
 		}
 	}

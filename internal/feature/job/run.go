@@ -76,7 +76,7 @@ func (p *process) run(h hold.Impl, s *state) {
 		p.storeOutcome(h, s)
 	case errors.Is(context.Cause(h.Context()), errs.ErrLost) && h.EndedError() != nil: // otherwise another lock was lost
 		p.Logger.Error("holdfast: a job lost its lock while it ran, and will run again", "due", due, "cause", context.Cause(h.Context()))
-	case h.Context().Err() != nil, errors.Is(err, errs.ErrClosed) && task.IsClosed(p.svc.Waits.Stopped): // this process is stopping
+	case h.Context().Err() != nil, errors.Is(err, errs.ErrClosed) && task.IsClosed(p.svc.Drain.Stopped): // this process is stopping
 		p.Logger.Info("holdfast: a job was interrupted, and will run again", "due", due, "cause", err)
 		p.flagIfOverdue(s)
 		p.interrupt(h, s)

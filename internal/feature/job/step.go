@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/conn/restarts"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
+	"github.com/holdfast-go/holdfast/internal/engine/lease"
 	"github.com/holdfast-go/holdfast/internal/engine/owner"
 )
 
@@ -52,8 +53,8 @@ func (p *process) step(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	end, err := p.svc.Protect(ctx, h, nil)
-	defer end()
+	f, err := p.svc.Drain.Protect(ctx, h, lease.NoGrace)
+	defer p.svc.Drain.EndFunction(f)
 	defer p.svc.ReleaseOrLog(ctx, h)
 	if err != nil {
 		return 0, err

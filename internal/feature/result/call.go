@@ -22,8 +22,6 @@ type Outcome struct {
 	Replayed bool // Value comes from an earlier call
 }
 
-const ownLockNote = "the caller itself holds the lock of that name, or is inside Idempotent with that name; give Idempotent a name of its own"
-
 // Shared is what the calls of one client share. holdfast.Client embeds it, so it must have no exported field or method.
 type Shared struct {
 	ignoresEviction bool
@@ -50,6 +48,8 @@ type Request struct {
 	// Label is part of the call's holder ID, so it lasts exactly as long as the lock. It must not contain ':' or '+'.
 	Label  string
 	Marker *Marker // may be nil
+	// OutlastsCaller gives Func the context of lease.Function.OutlastCaller.
+	OutlastsCaller bool
 }
 
 // Do returns the stored result of the operation that l guards. If there is none, it calls r.Func under l and stores its result.
@@ -64,22 +64,23 @@ func Do(ctx context.Context, client interface{ shared() *Shared }, l *lock.Lock,
 		return Outcome{Value: value, Replayed: found}, err
 	}
 	r.Keep = lease.Round(r.Keep)
-	c := &call{Shared: client.shared(), Request: r, caller: ctx, lock: l, isOwnLock: l.Encloses(owner.ScopeOf(ctx))}
-	ctx = owner.WithInner(ctx, owner.NewLabeled(r.Label)) // callers that share an explicit owner must exclude each other
-	if l.Encloses(owner.ScopeOf(ctx)) {                   // re-entering would run fn twice
-		return Outcome{}, &errs.NotAcquiredError{Name: l.Name(), Remaining: -1, Note: ownLockNote}
+	c := &call{Shared: client.shared(), Request: r, caller: ctx, lock: l}
+	if l.Encloses(owner.ScopeOf(ctx)) { // re-entering would run fn twice
+		return Outcome{}, errs.Invalid("Idempotent %s: the caller itself holds the lock of that name, or is inside Idempotent with that name; "+
+			"give Idempotent a name of its own", errs.Quote(l.Name()))
 	}
+	ctx = owner.WithInner(ctx, owner.NewLabeled(r.Label)) // callers that share an explicit owner must exclude each other
 	if err != nil {
 		return Outcome{}, err
 	}
 	if !c.ignoresEviction {
 		c.reading = c.evictions.read(l.Object())
 	}
-	c.Options = append(slices.Clip(r.Options), hold.Continues) // the call had its turn with its first read
+	c.Options = append(slices.Clip(r.Options), hold.NeedsGrace, hold.Continues) // the call had its turn with its first read
 	if options.Waits(false) {
 		return c.awaitAndRun(ctx)
 	}
-	c.hold, err = c.tryLock(ctx)
+	c.hold, err = l.TryLock(ctx, c.Site, c.Options...)
 	if err != nil {
 		return Outcome{}, err
 	}
@@ -114,22 +115,11 @@ type call struct {
 	lock    *lock.Lock
 	hold    hold.Impl // set once the lock is acquired
 	reading *reading  // of its server's evictions; nil if they are ignored
-	// isOwnLock means that the caller's explicit owner has the lock. Another goroutine of that owner may release it.
-	isOwnLock bool
 
-	marker *storedMarker // nil unless the call has tried to store one
-	// end tells Shutdown that the lock is released.
-	end func()
+	marker   *storedMarker   // nil unless the call has tried to store one
+	function *lease.Function // set once the lock is acquired
 	// isRetrying means that a write is retried in the background, which then releases the lock.
 	isRetrying bool
-}
-
-func (c *call) tryLock(ctx context.Context) (hold.Impl, error) {
-	h, err := c.lock.TryLock(ctx, c.Site, c.Options...)
-	if c.isOwnLock {
-		err = errs.WithNote(err, ownLockNote)
-	}
-	return h, err
 }
 
 // awaitAndRun blocks until another call has stored the result, or until this one has the lock and has run.
@@ -138,7 +128,7 @@ func (c *call) awaitAndRun(ctx context.Context) (Outcome, error) {
 	defer cancel() // not earlier: the context of fn derives from it
 	watch, leave := c.watches.Join(c.lock.Object(), c.lock.Channel())
 	stop := watch.AfterStored(cancel)
-	h, err := c.tryLock(lockCtx)
+	h, err := c.lock.TryLock(lockCtx, c.Site, c.Options...)
 	isStored := !stop()
 	leave()
 	switch {

@@ -13,18 +13,18 @@ const storeBackoff = 200 * time.Millisecond
 // reports a failure. If the client is closed, finish gets first, and the call isn't retrying.
 func (c *call) inBackground(first error, work func() error, finish func(error)) {
 	svc := c.lock.Object().Svc
-	svc.BeginRequest()
+	svc.Drain.BeginRequest()
 	c.isRetrying = svc.Tasks.Go(func() {
-		defer svc.EndRequest()
+		defer svc.Drain.EndRequest()
 		err := work()
-		if err != nil && task.IsClosed(svc.Waits.Stopped) {
-			svc.NoteUnstoredResult()
+		if err != nil && task.IsClosed(svc.Drain.Stopped) {
+			svc.Drain.NoteUnstoredResult()
 		}
 		finish(err)
 	})
 	if !c.isRetrying {
 		finish(first)
-		svc.EndRequest()
+		svc.Drain.EndRequest()
 	}
 }
 
@@ -36,7 +36,7 @@ func (c *call) inBackground(first error, work func() error, finish func(error)) 
 // commands are queued, so many such retries could otherwise delay it without a bound.
 func (c *call) retry(err error, mayGoOn func(error) bool, attempt func() error) error {
 	svc, start := c.lock.Object().Svc, time.Now()
-	end, shutdown := start.Add(c.Keep), svc.Waits.Stopped // nil once Shutdown or Close has begun
+	end, shutdown := start.Add(c.Keep), svc.Drain.Stopped // nil once Shutdown or Close has begun
 	for err != nil && mayGoOn(err) && time.Now().Before(end) {
 		delay := storeBackoff
 		if shutdown != nil {

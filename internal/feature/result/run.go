@@ -4,18 +4,19 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"sync"
 
+	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
+	"github.com/holdfast-go/holdfast/internal/engine/lease"
 )
 
 // run calls fn under the lock, stores its result and releases the lock. ctx is never canceled.
 func (c *call) run(ctx context.Context) (_ Outcome, err error) {
-	svc, grace := c.lock.Object().Svc, make(chan struct{})
-	endGrace := sync.OnceFunc(func() { close(grace) })
-	c.end, err = svc.Protect(c.caller, c.hold, grace)
+	svc := c.lock.Object().Svc
+	c.function, err = svc.Drain.Protect(c.caller, c.hold, lease.WithGrace)
 	defer func() {
-		endGrace()
+		svc.Drain.EndGrace(c.function)
 		if !c.isRetrying {
 			c.release(ctx)
 		}
@@ -26,13 +27,21 @@ func (c *call) run(ctx context.Context) (_ Outcome, err error) {
 	if earlier, err := c.prepare(ctx); earlier != nil || err != nil {
 		return *cmp.Or(earlier, &Outcome{}), err
 	}
-	value, err := c.callFn()
+	fnCtx := c.hold.Context()
+	if c.OutlastsCaller && fnCtx.Err() == nil {
+		var stop context.CancelFunc
+		fnCtx, stop = c.function.OutlastCaller()
+		defer stop()
+	} else if c.OutlastsCaller { // it hasn't begun, and would be interrupted at once
+		return Outcome{}, hold.Explain(fnCtx, errs.Failed("run", c.lock.Name(), script.ContextError(fnCtx), false), c.hold.EndedError())
+	}
+	value, err := c.callFn(fnCtx)
 	if errors.Is(err, ErrNoResult) && c.marker != nil {
 		c.Marker.OnLeft(err)
 		return Outcome{}, err
 	}
 	if err != nil {
-		err = hold.Explain(c.hold.Context(), err, c.hold.EndedError())
+		err = hold.Explain(fnCtx, err, c.hold.EndedError())
 		c.removeMarker(ctx)
 		return Outcome{}, err
 	}
@@ -41,8 +50,9 @@ func (c *call) run(ctx context.Context) (_ Outcome, err error) {
 
 // release releases the lock. Shutdown then no longer waits for the call, but it does for a retry.
 func (c *call) release(ctx context.Context) {
-	defer c.end()
-	c.lock.Object().Svc.ReleaseOrLog(ctx, c.hold)
+	svc := c.lock.Object().Svc
+	defer svc.Drain.EndFunction(c.function)
+	svc.ReleaseOrLog(ctx, c.hold)
 }
 
 // prepare returns the outcome of an earlier call, or an error if fn must not run. If it returns neither, it has stored the call's
@@ -79,14 +89,14 @@ func (c *call) checkEviction() error {
 }
 
 // callFn calls fn. If fn doesn't return, callFn reports the marker that stays.
-func (c *call) callFn() ([]byte, error) {
+func (c *call) callFn(ctx context.Context) ([]byte, error) {
 	hasReturned := false
 	defer func() {
 		if !hasReturned && c.marker != nil {
 			c.Marker.OnLeft(errPanicked)
 		}
 	}()
-	value, err := c.Func(c.hold.Context())
+	value, err := c.Func(ctx)
 	hasReturned = true
 	return value, err
 }

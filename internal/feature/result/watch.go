@@ -81,7 +81,7 @@ func (ws *Watches) poll(ctx context.Context, lock *object.Object, channel string
 		case <-time.After(waits.Poll):
 		case <-ctx.Done():
 			return
-		case <-waits.Closed:
+		case <-waits.Drain.Closed:
 			return
 		}
 		// A failure only delays the callers: they still wait for the lock, and get the errors of their own commands.

@@ -1,0 +1,25 @@
+// Package drain implements Client.Shutdown, which has four steps. Each begins when the one before it has ended.
+//
+//  1. Refuse. [State.Stopped] is closed. From then on, an acquisition works only for work that has begun (admit.go).
+//  2. Wait, and cancel nothing: first for the functions that have a grace, and then for the holds that no function covers.
+//  3. Cancel. [State.Canceled] is closed, and the functions are canceled and awaited (function.go).
+//  4. Release. [State.Closed] is closed, so nothing is granted any more. Each [Registry] releases the holds that no running
+//     function relies on (release.go).
+//
+// Close closes the three channels at once, and abandons the holds.
+//
+// # Terms
+//
+//   - A hold is that of a lock, or a permit of an expirable semaphore. The permits of a plain semaphore have no holder, so they are
+//     only counted (permits.go).
+//   - A function is one of the user's that holdfast runs under a hold. Those of Ensure, Idempotent and Idempotency have a grace.
+//   - A function covers its own hold, and the holds that were acquired with its context. Canceling it ends the work under them.
+//   - A function relies on the holds that it covers, on the holds around it, and on the holds of its callers' explicit owners.
+//     The work under the last two kinds can go on after the function, so step 2 waits for them.
+//   - A request is a command, or a call that may send one, which closing the client would cut off.
+//
+// # Mutex rules
+//
+// The mutexes of this package are taken last: a registry may hold its own when it reports a hold. No method of a hold or a
+// registry is called under them.
+package drain

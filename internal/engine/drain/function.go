@@ -1,0 +1,208 @@
+package drain
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/base/task"
+	"github.com/holdfast-go/holdfast/internal/engine/hold"
+	"github.com/holdfast-go/holdfast/internal/engine/lease"
+)
+
+// functions are those that run under the holds of one client.
+type functions struct {
+	canceled sync.Once
+
+	mu sync.Mutex
+	// running has the argument hasMember of each offered function, and nil for the others.
+	running map[*lease.Function]func() bool
+	graces  map[*lease.Function]bool
+	// shielded has the functions that step 3 cancels when the function around them ends.
+	shielded map[*lease.Function][]*lease.Function
+}
+
+// BeginFunction makes Shutdown wait for f, until EndFunction. ctx is the context of the user's call. It returns ErrClosed if f must
+// not start, because Shutdown has begun since its hold was acquired.
+func (s *State) BeginFunction(ctx context.Context, f *lease.Function) error {
+	begin := func(unless <-chan struct{}) bool { return s.functions.add(f, nil, unless) }
+	if begin(s.Stopped) { // as Admit would, but without listing the holds of f
+		return nil
+	}
+	call := Call{NeedsGrace: f.HasOwnGrace()}
+	if own := f.HoldIDs(); len(own) > 0 {
+		call.FirstHoldID = slices.Min(own)
+	}
+	if !s.Admit(ctx, call, begin) {
+		return fmt.Errorf("%w: the function of %s was not called", errs.ErrClosed, errs.Quote(f.Name))
+	}
+	return nil
+}
+
+// OfferFunction is BeginFunction for a client that has no member of the function's quorum yet. Step 3 forgets f, unless hasMember
+// reports that a member has joined since, or f covers another hold of this client.
+func (s *State) OfferFunction(f *lease.Function, hasMember func() bool) {
+	s.functions.add(f, hasMember, s.Canceled)
+}
+
+// Protect is BeginFunction for a function that is about to run under h, a lock of this client. The caller must call EndFunction
+// after it has released h, also after an error.
+func (s *State) Protect(ctx context.Context, h hold.Impl, grace lease.Grace) (*lease.Function, error) {
+	f := lease.NewFunction(h.InnerContext(), h.Name(), lease.OriginOf(ctx), grace)
+	return f, s.BeginFunction(ctx, f)
+}
+
+// add registers f, unless the channel is closed or f is registered. It returns false in the first case.
+func (fs *functions) add(f *lease.Function, hasMember func() bool, unless <-chan struct{}) bool {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	if task.IsClosed(unless) {
+		return false
+	}
+	if fs.running == nil {
+		fs.running, fs.graces = make(map[*lease.Function]func() bool), make(map[*lease.Function]bool)
+	}
+	if _, hasBegun := fs.running[f]; !hasBegun {
+		fs.running[f] = hasMember
+	}
+	if f.HasOwnGrace() {
+		fs.graces[f] = true
+	}
+	return true
+}
+
+// EndGrace records that a function with a grace has returned. Its hold may last longer.
+func (s *State) EndGrace(f *lease.Function) {
+	f.EndGrace()
+	defer s.notify()
+	s.functions.mu.Lock()
+	defer s.functions.mu.Unlock()
+	delete(s.functions.graces, f)
+}
+
+// EndFunction records that f has returned, and that its hold is released. It may be called even if f hasn't begun.
+func (s *State) EndFunction(f *lease.Function) {
+	f.End()
+	fs := &s.functions
+	fs.mu.Lock()
+	inner := fs.shielded[f]
+	delete(fs.running, f)
+	fs.mu.Unlock()
+	for _, f := range inner {
+		f.Cancel()
+	}
+	s.notify()
+}
+
+func (fs *functions) hasGrace() bool {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	return len(fs.graces) > 0
+}
+
+// snapshot is the functions that were running at one moment.
+type snapshot map[*lease.Function]func() bool
+
+func (fs *functions) snapshot() snapshot {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	return maps.Clone(fs.running)
+}
+
+// around returns the innermost of the functions in which a call was made, or nil.
+func (running snapshot) around(call lease.Origin) *lease.Function {
+	for f := range call.Functions() {
+		if _, isRunning := running[f]; isRunning {
+			return f
+		}
+	}
+	return nil
+}
+
+// uncoveredHolds returns the holds that no running function covers.
+func (s *State) uncoveredHolds() []Hold {
+	holds, running, isOwn := s.holds.list(), s.functions.snapshot(), make(map[uint64]bool)
+	for f := range running {
+		for _, id := range f.HoldIDs() {
+			isOwn[id] = true
+		}
+	}
+	return slices.DeleteFunc(holds, func(h Hold) bool { return isOwn[h.ID] || running.around(h.Origin) != nil })
+}
+
+// cancelFunctions begins step 3. A function inside another gets the cancellation through its context, unless the user has
+// shielded it with context.WithoutCancel. It is then a step that must finish, for as long as the outer function runs.
+func (s *State) cancelFunctions() {
+	s.cancel()
+	running, coversHold := s.functions.snapshot(), make(map[*lease.Function]bool)
+	for _, h := range s.holds.list() {
+		for f := running.around(h.Origin); f != nil && !coversHold[f]; f = running.around(f.Origin()) {
+			coversHold[f] = true
+		}
+	}
+	for f, hasMember := range running {
+		if hasMember != nil && !hasMember() && !coversHold[f] {
+			delete(running, f)
+			s.functions.forget(f)
+		}
+	}
+	for f := range running {
+		if f.HasOwnGrace() || !s.functions.shield(f, running.around(f.Origin())) {
+			f.Cancel()
+		}
+	}
+}
+
+func (fs *functions) forget(f *lease.Function) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	delete(fs.running, f)
+}
+
+// shield leaves the cancellation of f to the end of outer. It returns false if outer is nil or has ended.
+func (fs *functions) shield(f, outer *lease.Function) bool {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	_, isRunning := fs.running[outer]
+	if isRunning {
+		if fs.shielded == nil {
+			fs.shielded = make(map[*lease.Function][]*lease.Function)
+		}
+		fs.shielded[outer] = append(fs.shielded[outer], f)
+	}
+	return isRunning
+}
+
+// closeIfNoFunction begins step 4 if no function is running, so that none begins in between. It reports whether that step has begun.
+func (s *State) closeIfNoFunction() bool {
+	s.functions.mu.Lock()
+	defer s.functions.mu.Unlock()
+	if len(s.functions.running) == 0 {
+		s.close()
+	}
+	return task.IsClosed(s.Closed)
+}
+
+// reliance returns a function that reports whether one of the running functions relies on a hold.
+func (running snapshot) reliance() (isReliedOn func(Hold) bool) {
+	holdIDs, ownerIDs, seen := make(map[uint64]bool), make(map[string]bool), make(map[*lease.Context]bool)
+	for f := range running {
+		ownerIDs[f.Origin().OwnerID()] = true
+		for held := range f.Around() {
+			if seen[held] {
+				break
+			}
+			seen[held], ownerIDs[held.Origin().OwnerID()] = true, true
+			for _, id := range held.HoldIDs() {
+				holdIDs[id] = true
+			}
+		}
+	}
+	delete(ownerIDs, "")
+	return func(h Hold) bool {
+		return holdIDs[h.ID] || ownerIDs[h.Origin.OwnerID()] || running.around(h.Origin) != nil
+	}
+}
