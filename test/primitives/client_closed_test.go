@@ -84,5 +84,5 @@ func TestEveryCallAfterClose(t *testing.T) {
 		require.ErrorIs(t, err, holdfast.ErrClosed)
 	}
 	require.NoError(t, c.Close(), "a second Close does nothing")
-	require.NoError(t, c.Shutdown(ctx))
+	require.ErrorIs(t, c.Shutdown(ctx), holdfast.ErrUncertain, "Close has left holds")
 }
