@@ -36,7 +36,7 @@ type Job struct {
 // time is due. A new job first runs at its next due time. If due times were missed, the job runs once, for the latest
 // of those times. [Client.Inspect] shows whether the job is failing or overdue.
 //
-// The context of Func is canceled when ctx is canceled, when Shutdown is called, and when the lock is lost. Func must
+// The context of Func is canceled when ctx is canceled, by Shutdown, and when the lock is lost. Func must
 // then return an error unless its work is done. [Client.Shutdown] waits for Func to return.
 //
 // A run that returns an error, panics or reaches AtMost is logged, and retried with a backoff from 1 s to 5 minutes

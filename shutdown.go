@@ -34,11 +34,14 @@ import (
 // [about 18 s]: https://github.com/holdfast-go/holdfast/blob/main/docs/reliability.md#shutdown
 func (c *Client) Shutdown(ctx context.Context) error {
 	svc := c.services
-	if err := checkContext(ctx, "Shutdown"); err != nil || task.IsClosed(svc.Tasks.Done()) {
-		return errors.Join(err, svc.Drain.CutOffError(), c.Close())
+	if err := checkContext(ctx, "Shutdown"); err != nil {
+		return errors.Join(err, c.Close())
 	}
 	if ctx.Err() != nil {
 		ctx = context.WithoutCancel(ctx)
+	}
+	if task.IsClosed(svc.Tasks.Done()) {
+		return errors.Join(svc.Drain.CutOffError(), c.close(ctx))
 	}
 	ctx, stop := lease.IgnoreHoldEnd(ctx) // the steps 3 and 4 cancel the context of a hold
 	defer stop()

@@ -62,7 +62,7 @@ const (
 //
 // The handler's context keeps the request's deadline, but isn't canceled when the HTTP client disconnects. It is canceled
 // if the key's lock is lost, a lock or permit of outer middleware ends, or the holdfast client's Shutdown has waited for
-// the handler for 10 s.
+// the handler for up to 10 s.
 //
 // If Redis fails after the handler has run, the caller still gets the handler's response, but up to the command timeout
 // later. The holdfast client keeps trying to store the response until Keep has passed or the client is closed.

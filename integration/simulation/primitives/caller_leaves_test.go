@@ -3,6 +3,7 @@ package primitives
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -84,6 +85,41 @@ func TestEndOfAHoldCancelsIdempotentAtOnce(t *testing.T) {
 					return context.Cause(ctx)
 				})
 				require.ErrorIs(s, err, e.cause)
+			})
+		}
+	}
+}
+
+func TestChargeOutlastsAHoldFromWhichItIsSeparated(t *testing.T) {
+	play(t, func(s scene) {
+		p := s.clients("app")
+		outer := take(s, s.Ctx, p[0].Lock("outer"))
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(outer.Context()), time.Second)
+		defer cancel()
+		require.NoError(s, graceful["Idempotent"](ctx, p, func(ctx context.Context) error {
+			s.unlock(outer)
+			return chargeFor(ctx, 5*time.Second)
+		}))
+	})
+}
+
+func TestNestedChargeOutlastsTheOuterFunctionButNotItsHold(t *testing.T) {
+	t.Parallel()
+	for name, leaving := range leavers {
+		for _, isLost := range []bool{false, true} {
+			playAs(t, fmt.Sprint(name, "/", isLost), func(s scene) {
+				p := s.clients("app")
+				require.NoError(s, graceful["Idempotent"](leaving(s), p, func(ctx context.Context) error {
+					time.Sleep(graceTime)
+					return bubble.ErrOf(p[0].Idempotent(ctx, "step", time.Hour, func(ctx context.Context) ([]byte, error) {
+						require.NoError(s, chargeFor(ctx, 5*time.Second))
+						if isLost {
+							must(p[0].Lock("g").ForceUnlock(context.WithoutCancel(ctx)))
+							require.ErrorIs(s, s.ended(ctx), holdfast.ErrLost)
+						}
+						return nil, nil
+					}))
+				}))
 			})
 		}
 	}

@@ -224,6 +224,43 @@ func TestShieldedFunctionIsCanceledWhenTheFunctionAroundItEnds(t *testing.T) {
 	})
 }
 
+func TestHoldThatOutlastsItsFunctionGetsItsTime(t *testing.T) {
+	playEach(t, 3, acquirers, func(s scene, run runner) {
+		p, deposit := s.clients("app"), make(chan error, 1)
+		leader := s.running(func() error {
+			return p[0].Election("leader").Run(s.Ctx, func(ctx context.Context, _ relection.Term) error {
+				go func() {
+					deposit <- run(context.WithoutCancel(ctx), p, func(ctx context.Context) error { return chargeFor(ctx, commitTime) })
+				}()
+				return awaitCancel(ctx)
+			})
+		})
+		time.Sleep(settle)
+		s.requireShutDown(p)
+		require.NoError(s, <-deposit)
+		require.ErrorIs(s, (<-leader).Err, holdfast.ErrClosed)
+	})
+}
+
+func TestFunctionThatBeginsLateInsideAHoldIsCanceled(t *testing.T) {
+	play(t, func(s scene) {
+		c := s.client("app")
+		instance := take(s, s.Ctx, c.Lock("instance")).Context()
+		slow := s.running(func() error {
+			return c.Lock("slow").Do(s.Ctx, func(ctx context.Context) error {
+				defer time.Sleep(commitTime)
+				return awaitCancel(ctx)
+			})
+		})
+		first := s.running(func() error { return c.Lock("n").Do(instance, awaitCancel) })
+		second := s.running(func() error { return c.Lock("n").Do(instance, awaitCancel) })
+		require.NoError(s, c.Shutdown(noDeadline))
+		for _, result := range []<-chan bubble.Result{slow, first, second} {
+			require.ErrorIs(s, (<-result).Err, holdfast.ErrClosed)
+		}
+	})
+}
+
 func TestWhoMayAcquireDuringShutdown(t *testing.T) {
 	play(t, func(s scene) {
 		c, other := s.client("app"), s.client("other")

@@ -187,11 +187,7 @@ func TestHoldInsideOrAroundAFunctionIsReleasedAfterIt(t *testing.T) {
 					shutdown := asyncErr(func() error { return p[0].Shutdown(s.Ctx) })
 					must(take(s.Ctx, s.clients("next")))
 					require.True(s, hasReturned.Load(), "the hold was taken from the function")
-					if placement == "inside" {
-						require.Less(s, time.Since(start), commitTime+bubble.Moment)
-					} else { // the work under it may go on
-						require.InDelta(s, commandTimeout, time.Since(start), float64(bubble.Moment))
-					}
+					require.Less(s, time.Since(start), commitTime+commandTimeout+bubble.Moment, "nobody else releases it")
 					require.NoError(s, (<-result).Err)
 					require.NoError(s, (<-shutdown).Err)
 				})

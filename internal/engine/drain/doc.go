@@ -13,7 +13,8 @@
 //   - A hold is that of a lock, or a permit of an expirable semaphore. The permits of a plain semaphore have no holder, so they are
 //     only counted (permits.go).
 //   - A function is one of the user's that holdfast runs under a hold. Those of Ensure, Idempotent and Idempotency have a grace.
-//   - A function covers its own hold, and the holds that were acquired with its context. Canceling it ends the work under them.
+//   - A function covers its own hold, and the holds that were acquired with its context. Canceling it usually ends the work
+//     under them.
 //   - A function relies on the holds that it covers, on the holds around it, and on the holds of its callers' explicit owners.
 //     The work under the last two kinds can go on after the function, so step 2 waits for them.
 //   - A request is a command, or a call that may send one, which closing the client would cut off.

@@ -19,7 +19,7 @@ type functions struct {
 
 	mu sync.Mutex
 	// running has the argument hasMember of each offered function, and nil for the others.
-	running map[*lease.Function]func() bool
+	running functionSet
 	graces  map[*lease.Function]bool
 	// shielded has the functions that step 3 cancels when the function around them ends.
 	shielded map[*lease.Function][]*lease.Function
@@ -38,6 +38,9 @@ func (s *State) BeginFunction(ctx context.Context, f *lease.Function) error {
 	}
 	if !s.Admit(ctx, call, begin) {
 		return fmt.Errorf("%w: the function of %s was not called", errs.ErrClosed, errs.Quote(f.Name))
+	}
+	if task.IsClosed(s.Canceled) && !s.functions.shield(f) {
+		f.Cancel()
 	}
 	return nil
 }
@@ -63,7 +66,7 @@ func (fs *functions) add(f *lease.Function, hasMember func() bool, unless <-chan
 		return false
 	}
 	if fs.running == nil {
-		fs.running, fs.graces = make(map[*lease.Function]func() bool), make(map[*lease.Function]bool)
+		fs.running, fs.graces = make(functionSet), make(map[*lease.Function]bool)
 	}
 	if _, hasBegun := fs.running[f]; !hasBegun {
 		fs.running[f] = hasMember
@@ -90,9 +93,12 @@ func (s *State) EndFunction(f *lease.Function) {
 	fs.mu.Lock()
 	inner := fs.shielded[f]
 	delete(fs.running, f)
+	delete(fs.shielded, f)
 	fs.mu.Unlock()
 	for _, f := range inner {
-		f.Cancel()
+		if !fs.shield(f) {
+			f.Cancel()
+		}
 	}
 	s.notify()
 }
@@ -103,17 +109,23 @@ func (fs *functions) hasGrace() bool {
 	return len(fs.graces) > 0
 }
 
-// snapshot is the functions that were running at one moment.
-type snapshot map[*lease.Function]func() bool
+func (fs *functions) haveEnded() bool {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	return len(fs.running) == 0
+}
 
-func (fs *functions) snapshot() snapshot {
+// functionSet is the functions that are running at one moment.
+type functionSet map[*lease.Function]func() bool
+
+func (fs *functions) snapshot() functionSet {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	return maps.Clone(fs.running)
 }
 
 // around returns the innermost of the functions in which a call was made, or nil.
-func (running snapshot) around(call lease.Origin) *lease.Function {
+func (running functionSet) around(call lease.Origin) *lease.Function {
 	for f := range call.Functions() {
 		if _, isRunning := running[f]; isRunning {
 			return f
@@ -150,7 +162,7 @@ func (s *State) cancelFunctions() {
 		}
 	}
 	for f := range running {
-		if f.HasOwnGrace() || !s.functions.shield(f, running.around(f.Origin())) {
+		if f.HasOwnGrace() || !s.functions.shield(f) {
 			f.Cancel()
 		}
 	}
@@ -162,18 +174,19 @@ func (fs *functions) forget(f *lease.Function) {
 	delete(fs.running, f)
 }
 
-// shield leaves the cancellation of f to the end of outer. It returns false if outer is nil or has ended.
-func (fs *functions) shield(f, outer *lease.Function) bool {
+// shield leaves the cancellation of f to the end of the running function around it. It returns false if there is none.
+func (fs *functions) shield(f *lease.Function) bool {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	_, isRunning := fs.running[outer]
-	if isRunning {
-		if fs.shielded == nil {
-			fs.shielded = make(map[*lease.Function][]*lease.Function)
-		}
-		fs.shielded[outer] = append(fs.shielded[outer], f)
+	outer := fs.running.around(f.Origin())
+	if outer == nil {
+		return false
 	}
-	return isRunning
+	if fs.shielded == nil {
+		fs.shielded = make(map[*lease.Function][]*lease.Function)
+	}
+	fs.shielded[outer] = append(fs.shielded[outer], f)
+	return true
 }
 
 // closeIfNoFunction begins step 4 if no function is running, so that none begins in between. It reports whether that step has begun.
@@ -187,7 +200,7 @@ func (s *State) closeIfNoFunction() bool {
 }
 
 // reliance returns a function that reports whether one of the running functions relies on a hold.
-func (running snapshot) reliance() (isReliedOn func(Hold) bool) {
+func (running functionSet) reliance() (isReliedOn func(Hold) bool) {
 	holdIDs, ownerIDs, seen := make(map[uint64]bool), make(map[string]bool), make(map[*lease.Context]bool)
 	for f := range running {
 		ownerIDs[f.Origin().OwnerID()] = true

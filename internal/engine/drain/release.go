@@ -130,7 +130,7 @@ func (s *State) describeRest(ctx context.Context, isIdle bool) error {
 		functionName = min(cmp.Or(functionName, f.Name), f.Name)
 	}
 	switch left := s.holds.list(); {
-	case functionName != "":
+	case len(left) > 0 && functionName != "":
 		text = fmt.Sprintf("the function that holds %s has not released it yet, so it is left to expire", errs.Quote(functionName))
 	case len(left) > 0:
 		first := slices.MinFunc(left, func(a, b Hold) int { return cmp.Compare(a.Name, b.Name) })

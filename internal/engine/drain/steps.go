@@ -2,6 +2,7 @@ package drain
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/task"
@@ -16,47 +17,67 @@ const unwindTime = 500 * time.Millisecond
 func (s *State) Run(ctx context.Context) error {
 	s.stop()
 	s.listHolds()
-	s.awaitWork(ctx)
-	hadFunctions := len(s.functions.snapshot()) > 0
+	overdue := s.awaitWork(ctx)
+	hadFunctions := !s.functions.haveEnded()
 	s.functions.canceled.Do(s.cancelFunctions)
 	s.notify()
-	s.awaitFunctions(ctx, hadFunctions)
+	if hadFunctions || !s.closeIfNoFunction() {
+		s.awaitFunctions(ctx, overdue)
+	}
 	s.close()
 	s.notify()
 	return s.release(ctx)
 }
 
-// awaitWork is step 2. The holds get their time after the graces, because the work under a hold goes on after its Idempotent.
-func (s *State) awaitWork(ctx context.Context) {
+// awaitWork is step 2, and returns the IDs of the holds that have outlasted it. The holds get their time after the graces, because
+// the work under a hold goes on after its Idempotent.
+func (s *State) awaitWork(ctx context.Context) (overdue map[uint64]bool) {
 	limit := max(lease.GraceTime, s.cfg.CommandTimeout)
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(deadline)/2)
 	}
 	end := time.Now().Add(limit)
 	s.await(ctx, limit, func() bool { return !s.functions.hasGrace() || task.IsClosed(s.Canceled) })
-
-	var awaited []Hold // all holds are listed again only when these have ended
+	haveEnded := s.watchUncovered(nil)
 	s.await(ctx, min(s.cfg.CommandTimeout, time.Until(end)), func() bool {
-		for len(awaited) > 0 && !s.holds.has(awaited[0].ID) {
-			awaited = awaited[1:]
-		}
-		isPlainReleased := s.permits.areReleased()
-		if len(awaited) == 0 && isPlainReleased {
-			awaited = s.uncoveredHolds()
-		}
-		return len(awaited) == 0 && isPlainReleased || task.IsClosed(s.Canceled)
+		return s.permits.areReleased() && haveEnded() || task.IsClosed(s.Canceled)
 	})
+	overdue = make(map[uint64]bool)
+	for _, h := range s.uncoveredHolds() {
+		overdue[h.ID] = true
+	}
+	return overdue
 }
 
-// awaitFunctions is the wait of step 3.
-func (s *State) awaitFunctions(ctx context.Context, hadFunctions bool) {
+// awaitFunctions is the wait of step 3. A hold can outlast the function that has covered it, as in a goroutine, so it then gets
+// the time that step 2 hasn't given it.
+func (s *State) awaitFunctions(ctx context.Context, overdue map[uint64]bool) {
 	limit := s.cfg.CommandTimeout
 	if deadline, ok := ctx.Deadline(); ok {
 		left := time.Until(deadline)
 		limit = left - min(s.cfg.CommandTimeout, left/2)
 	}
 	end := time.Now().Add(limit)
-	if s.await(ctx, limit, s.closeIfNoFunction) && hadFunctions {
-		s.await(ctx, min(unwindTime, time.Until(end)), s.permits.areReleased)
+	await := func(atMost time.Duration, isOver func() bool) {
+		s.await(ctx, min(atMost, time.Until(end)), func() bool { return isOver() || task.IsClosed(s.Closed) })
+	}
+	await(limit, s.functions.haveEnded)
+	await(s.cfg.CommandTimeout, s.watchUncovered(overdue))
+	await(unwindTime, s.permits.areReleased)
+	await(limit, s.closeIfNoFunction)
+}
+
+// watchUncovered returns a function that reports whether all holds that no function covers have ended, except the given ones. It
+// looks at all holds again only when those that it has found have ended.
+func (s *State) watchUncovered(except map[uint64]bool) (haveEnded func() bool) {
+	var awaited []Hold
+	return func() bool {
+		for len(awaited) > 0 && !s.holds.has(awaited[0].ID) {
+			awaited = awaited[1:]
+		}
+		if len(awaited) == 0 {
+			awaited = slices.DeleteFunc(s.uncoveredHolds(), func(h Hold) bool { return except[h.ID] })
+		}
+		return len(awaited) == 0
 	}
 }

@@ -17,18 +17,19 @@ import (
 // the hold ends. Its methods take constant time, however many holds enclose it, except for a HolderOfKey.
 type Context struct {
 	context.Context
-	parent      context.Context // from which it derives
-	values      context.Context // the nearest ancestor that can have other values
-	enclosing   *Context        // the nearest one among its ancestors, or nil
-	kind, name  string          // for String
-	deadline    time.Time       // of parent
-	hasDeadline bool
-	scope       *owner.Scope // of the calls that use it
-	scopeHolder any          // the value for HolderKey
-	holder      Holder
-	check       func() error
-	firstExpiry atomic.Pointer[expiry]   // of its own and all enclosing leases; nil until Err needs it
-	function    atomic.Pointer[Function] // the innermost one that runs with it or an ancestor; may be nil
+	parent         context.Context // from which it derives
+	values         context.Context // the nearest ancestor that can have other values
+	enclosing      *Context        // the nearest one among its ancestors, or nil
+	kind, name     string          // for String
+	deadline       time.Time       // of parent
+	hasDeadline    bool
+	scope          *owner.Scope // of the calls that use it
+	scopeHolder    any          // the value for HolderKey
+	holder         Holder
+	check          func() error
+	firstExpiry    atomic.Pointer[expiry]   // of its own and all enclosing leases; nil until Err needs it
+	function       atomic.Pointer[Function] // the innermost one that runs with it or an ancestor; may be nil
+	outlastsCaller bool                     // see Function.OutlastCaller
 	// Hooked reports that hooks may have added values to parent. Set it before the context is shared.
 	Hooked bool
 	// End cancels the context.

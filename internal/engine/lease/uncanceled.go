@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
@@ -35,7 +37,7 @@ func (f *Function) OutlastCaller() (_ context.Context, stop context.CancelFunc) 
 	g.function = f
 	parent, cancelTimer := withDeadlineOf(held, GraceTime)
 	result := NewContext(parent, held.kind, held.name, nil, held.holder, g.ended)
-	result.Hooked = held.Hooked
+	result.Hooked, result.outlastsCaller = held.Hooked, true
 	unwatch := g.watch(GraceTime, result.Done(), result.End)
 	return result, func() {
 		unwatch()
@@ -57,14 +59,18 @@ type guard struct {
 	ctx      context.Context
 	holds    []*Context // of the holds and permits from which ctx derives
 	function *Function  // whose Cancel counts like the end of a hold; may be nil
+	pruned   sync.Once
 }
 
 // guardOf omits a hold that has ended without canceling ctx, because context.WithoutCancel has then separated the two.
 func guardOf(ctx context.Context) *guard {
 	g := &guard{ctx: ctx}
 	for c := range Around(ctx) {
-		if !c.isCanceled() || ctx.Err() != nil {
+		if ctx.Err() != nil || c.endOfHold() == nil {
 			g.holds = append(g.holds, c)
+		}
+		if c.outlastsCaller { // its own guard has the other holds
+			break
 		}
 	}
 	return g
@@ -90,12 +96,15 @@ const endPoll = 10 * time.Millisecond
 // closed. It polls, because the holds' contexts may be canceled already, and a second signal would cost every hold an allocation.
 func (g *guard) awaitEnd(patience time.Duration, done <-chan struct{}) error {
 	for began := time.Now(); time.Since(began) < patience; {
+		if cause := g.ended(); cause != nil {
+			return cause
+		}
 		delay := min(endPoll, patience-time.Since(began))
 		for _, c := range g.holds {
 			delay = min(delay, max(time.Until(c.holder.ExpiresAt()), time.Millisecond))
 		}
-		if cause := g.ended(); cause != nil || !task.Sleep(delay, done) {
-			return cause
+		if !task.Sleep(delay, done) {
+			return nil
 		}
 	}
 	return context.Cause(g.ctx)
@@ -109,15 +118,25 @@ func (g *guard) ended() error {
 	if g.function != nil && g.function.isCanceled.Load() {
 		return errs.ErrClosed
 	}
-	for _, c := range g.holds {
-		// A release cancels the context just before it ends the hold. Shutdown cancels a hold that goes on, and so does the
-		// caller's context, whatever its cause says.
-		if cause := context.Cause(c.Context); cause != nil && context.Cause(c.parent) == nil && !errors.Is(cause, errs.ErrClosed) {
-			return cause
+	g.pruned.Do(func() { // a hold that was released since guardOf, without canceling ctx, was separated too
+		if !errors.Is(context.Cause(g.ctx), errs.ErrReleased) {
+			g.holds = slices.DeleteFunc(g.holds, func(c *Context) bool { return errors.Is(context.Cause(c.Context), errs.ErrReleased) })
 		}
-		if cause := c.check(); cause != nil {
+	})
+	for _, c := range g.holds {
+		if cause := c.endOfHold(); cause != nil {
 			return cause
 		}
 	}
 	return nil
+}
+
+// endOfHold returns why the hold of c has ended, or nil. A release cancels c just before it ends the hold. But Shutdown cancels c
+// while the hold goes on, and so does the caller's context, whatever its cause says.
+func (c *Context) endOfHold() error {
+	cause := context.Cause(c.Context)
+	if errors.Is(cause, errs.ErrReleased) && context.Cause(c.parent) == nil && !c.outlastsCaller {
+		return cause
+	}
+	return c.check()
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/engine/core"
 	"github.com/holdfast-go/holdfast/internal/engine/drain"
@@ -144,6 +145,9 @@ func (e *entry) submit(req *request, sendAndUnlock func(*entry)) (*grant, *waite
 	parent, grantable, err := e.canGrantLocked(&req.scope, req.kind.Mode)
 	if !grantable {
 		e.requestCheckLocked(now)
+	}
+	if e.isClosing() { // since the caller's check; Shutdown may have listed the grants to release
+		err = e.wrapError("lock", errs.ErrClosed)
 	}
 	if err == nil && req.isTooLate(now, e.svc.CommandTimeout) { // a later member of a multi lock
 		err = e.wrapError("lock", errTooLate)
