@@ -54,6 +54,7 @@ var (
 	refreshAndStore func(context.Context, string) (Token, error)
 	follow          func(context.Context, string, int64) error
 	migrate         func(context.Context) error
+	serve, consume  func(context.Context) error
 	mux             http.ServeMux
 	placeOrder      http.Handler
 

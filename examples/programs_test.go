@@ -22,6 +22,7 @@ var programs = map[string]struct{ lastLine, without, failure string }{
 	"periodic": {"3 pods, and never more than one scheduler", "election", "several schedulers ran at once"},
 	"pool":     {"10 queries, never more than 3 at a time; all 3 permits are back", "permits", "too many connections"},
 	"schedule": {"one report was made", "lock", "the report was made 3 times"},
+	"service":  {lastLine: "one deploy during a charge, and the order was charged once"},
 	"shop":     {lastLine: "one catalog, one order, one request too many, six notes, two warehouses per pod"},
 
 	"writebehind": {"the counter is 11", "fence", "the counter is 10"},

@@ -73,6 +73,7 @@ part_newest() {
 
 part_examples() {
   step "the example programs" env PKGS=./examples scripts/test.sh -tags verify -run '^TestExamples$'
+  step "rolling deploys" env PKGS=./examples scripts/test.sh -tags verify -run '^TestServiceFinishesItsWorkInDeploys$'
   step "set-up" scripts/programs.sh databases
   step "migration locks" env GOWORK=off go test -C examples/migrations -count=1 ./...
   step "gin, echo and fiber" env GOWORK=off go test -C examples/frameworks -count=1 ./...
