@@ -153,6 +153,7 @@ type Result struct {
 //
 // Once fn has begun, its context ends 10 s after ctx, so Idempotent can return that late. The context also ends after
 // [Client.Shutdown] has waited for up to 10 s. It ends at once if the call's own hold, or a hold or permit around it, is lost or released.
+// Take a permit or another lock around Idempotent, not inside fn, where its loss would turn finished work into an error.
 //
 // While Redis is unavailable, fn isn't called. Once fn has succeeded, Idempotent waits for the result to be stored, for up to
 // the command timeout, even if ctx ends sooner. If Redis or its replicas don't confirm that, it still returns the result and

@@ -16,7 +16,7 @@ import (
 //
 //  1. Waiters and new acquisitions get [ErrClosed]. An acquisition still works inside a live hold or permit of this client, and
 //     for an explicit owner that holds something. [Ensure], [Client.Idempotent] and holdfasthttp.Idempotency begin only
-//     inside one of these three.
+//     inside one another.
 //  2. It waits up to 10 s for these three, and up to one command timeout for the holds and permits of Lock and Acquire.
 //     This step takes at most half of the time that ctx has left.
 //  3. It cancels the functions of Do, elections, groups and jobs, and all others that still run, with the cause ErrClosed. It waits

@@ -13,7 +13,7 @@ import (
 )
 
 // DB executes statements. *sql.DB, *sql.Tx and *sql.Conn implement it, and [Pgx] adapts the types of pgx. With sqlx, pass its
-// DB or Tx. With GORM, pass tx.Statement.ConnPool, also with PrepareStmt.
+// DB or Tx. With GORM, pass Statement.ConnPool of the *gorm.DB, or of the one that Transaction provides, also with PrepareStmt.
 //
 // In a transaction, the check protects the whole transaction if you roll back on [ErrStale].
 type DB interface {
