@@ -50,6 +50,9 @@ func (c *Client) Shutdown(ctx context.Context) error {
 		svc.WarnAboutCode(site, "holdfast: the go-redis client was closed before Shutdown, so a release has failed: "+
 			"call Shutdown first, and then close the go-redis client", "asked", site)
 	}
+	if key, n := svc.Drain.UnreleasedPermits(); n > 0 { // no error, because another process may release them
+		svc.Log.Warn("holdfast: Shutdown has left permits of a plain semaphore; they leak unless another process releases them", "key", key, "permits", n)
+	}
 	return errors.Join(err, c.close(ctx))
 }
 

@@ -133,6 +133,15 @@ func TestDeploysLeakNoPlainPermit(t *testing.T) {
 	})
 }
 
+func TestShutdownLogsThePlainPermitsThatItLeaves(t *testing.T) {
+	play(t, func(s scene) {
+		c := s.client("app")
+		require.NoError(s, c.Semaphore("pool").WithDefault(3).Acquire(s.Ctx, 2))
+		require.NoError(s, c.Shutdown(s.Ctx))
+		require.Len(s, s.logged("key=pool permits=2"), 1)
+	})
+}
+
 func TestWorkUnderAHoldGoesOnAfterItsFunction(t *testing.T) {
 	inner := map[string]runner{"Do": doOf(func(p process) rlock.Locker { return p[0].Lock("inner") }), "Idempotent": graceful["Idempotent"]}
 	playEach(t, 1, inner, func(s scene, run runner) {

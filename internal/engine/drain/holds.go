@@ -89,6 +89,12 @@ func (all *holds) hasOwner(ownerID string, counts func(id uint64) bool) bool {
 	return false
 }
 
+func (all *holds) haveEnded() bool {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	return len(all.byID) == 0
+}
+
 func (all *holds) list() []Hold {
 	all.mu.Lock()
 	defer all.mu.Unlock()

@@ -54,6 +54,16 @@ func (s *State) ReleasedPermits(key string, n int64) {
 	}
 }
 
+// UnreleasedPermits returns the key of a plain semaphore whose permits the client hasn't released, and their number, or 0.
+func (s *State) UnreleasedPermits() (key string, n int64) {
+	s.permits.mu.Lock()
+	defer s.permits.mu.Unlock()
+	for key, n := range s.permits.byKey { // any one
+		return key, n
+	}
+	return "", 0
+}
+
 func (p *plainPermits) areReleased() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

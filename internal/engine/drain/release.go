@@ -73,10 +73,12 @@ func (s *State) release(ctx context.Context) error {
 	var failed error
 	if ctx.Err() == nil {
 		isReliedOn, results := s.functions.snapshot().reliance(), make([][]error, len(registries))
+		s.BeginRequest() // or another Shutdown could close the client between the end of a hold and its release
 		task.Each(len(registries), len(registries), func(i int) error {
 			results[i] = registries[i].Release(ctx, isReliedOn)
 			return nil
 		})
+		s.EndRequest()
 		failed = summarize(slices.Concat(results...))
 	}
 	timeout := s.cfg.CommandTimeout
@@ -107,7 +109,7 @@ func (s *State) awaitRequests(ctx context.Context, timeout time.Duration) bool {
 		return int(s.requests.Load()) <= held
 	}
 	for start := time.Now(); !s.await(ctx, timeout, isIdle); start, timeout = time.Now(), s.cfg.CommandTimeout {
-		if ctx.Err() != nil || s.cfg.MovedAt().Before(start) || len(s.holds.list()) > 0 {
+		if ctx.Err() != nil || s.cfg.MovedAt().Before(start) || !s.holds.haveEnded() {
 			return false
 		}
 	}
@@ -158,7 +160,7 @@ func (s *State) Abandon(ctx context.Context) {
 	s.cancel()
 	s.close()
 	s.listHolds()
-	if len(s.holds.list()) > 0 {
+	if !s.holds.haveEnded() {
 		s.failures.isCutOff.Store(true)
 	}
 	s.notify()
