@@ -103,6 +103,21 @@ func TestChargeOutlastsAHoldFromWhichItIsSeparated(t *testing.T) {
 	})
 }
 
+func TestReleaseRightAfterACancellationCancelsIdempotent(t *testing.T) {
+	play(t, func(s scene) {
+		p := s.clients("app")
+		var charge <-chan bubble.Result
+		require.NoError(s, runners["plain"](s.Ctx, p, func(ctx context.Context) error {
+			ctx, cancel := context.WithCancel(ctx)
+			defer cancel()
+			charge = s.running(func() error { return graceful["Idempotent"](ctx, p, awaitCancel) })
+			time.Sleep(settle)
+			return nil
+		}))
+		require.ErrorIs(s, bubble.ErrOf(s.soon(charge)), context.Canceled)
+	})
+}
+
 func TestNestedChargeOutlastsTheOuterFunctionButNotItsHold(t *testing.T) {
 	t.Parallel()
 	for name, leaving := range leavers {

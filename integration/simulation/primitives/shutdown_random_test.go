@@ -297,7 +297,12 @@ func (d *deploy) isProtectedLocked(o *occupant) bool {
 	if d.isPatientLocked() || strings.HasPrefix(o.who, "rival") || o.use.name == "counter" {
 		return true
 	}
-	return slices.ContainsFunc(d.inside, func(f *occupant) bool { return f.isFunction && (o.isIn(f) || f.isIn(o)) })
+	return slices.ContainsFunc(d.inside, func(f *occupant) bool {
+		if f.use.name == "quorum" || o.use.name == "quorum" { // a client knows only its own functions, and a quorum's that has a hold of it
+			return f.isFunction && f.use.name == "quorum" && o.isIn(f)
+		}
+		return f.isFunction && (o.isIn(f) || f.isIn(o))
+	})
 }
 
 func (o *occupant) isIn(outer *occupant) bool {

@@ -245,8 +245,10 @@ func TestHoldThatOutlastsItsFunctionGetsItsTime(t *testing.T) {
 			})
 		})
 		time.Sleep(settle)
-		s.requireShutDown(p)
-		require.NoError(s, <-deposit)
+		first := s.running(func() error { return errors.Join(process(p).shutDown(s.Ctx)...) })
+		time.Sleep(bubble.Moment)
+		s.requireShutDown(p) // a second call waits too
+		require.NoError(s, errors.Join(<-deposit, (<-first).Err))
 		require.ErrorIs(s, (<-leader).Err, holdfast.ErrClosed)
 	})
 }

@@ -15,8 +15,6 @@ import (
 
 // functions are those that run under the holds of one client.
 type functions struct {
-	canceled sync.Once
-
 	mu sync.Mutex
 	// running has the argument hasMember of each offered function, and nil for the others.
 	running functionSet

@@ -26,6 +26,8 @@ type State struct {
 	cfg                 Config
 	stop, cancel, close func() // each closes its channel once
 
+	cancellation cancellation
+
 	requests  atomic.Int64
 	functions functions
 	holds     holds

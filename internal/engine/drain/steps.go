@@ -3,6 +3,7 @@ package drain
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/task"
@@ -12,26 +13,37 @@ import (
 // unwindTime is how long the callers of canceled functions get to release their plain permits, which step 4 can't do for them.
 const unwindTime = 500 * time.Millisecond
 
+// cancellation is what step 3 has found when it began. All calls of Run share it.
+type cancellation struct {
+	once         sync.Once
+	hadFunctions bool
+	overdue      map[uint64]bool // the IDs of the holds that have outlasted step 2
+}
+
 // Run runs the four steps, and returns what they have left. If ctx ends, it skips the rest. The caller must then call Abandon.
 // Several calls may run at once; a wait ends when another call has reached a later step.
 func (s *State) Run(ctx context.Context) error {
 	s.stop()
 	s.listHolds()
-	overdue := s.awaitWork(ctx)
-	hadFunctions := !s.functions.haveEnded()
-	s.functions.canceled.Do(s.cancelFunctions)
-	s.notify()
-	if hadFunctions || !s.closeIfNoFunction() {
-		s.awaitFunctions(ctx, overdue)
+	s.awaitWork(ctx)
+	s.cancellation.once.Do(func() {
+		s.cancellation.hadFunctions, s.cancellation.overdue = !s.functions.haveEnded(), make(map[uint64]bool)
+		for _, h := range s.uncoveredHolds() {
+			s.cancellation.overdue[h.ID] = true
+		}
+		s.cancelFunctions()
+		s.notify()
+	})
+	if s.cancellation.hadFunctions || !s.closeIfNoFunction() {
+		s.awaitFunctions(ctx)
 	}
 	s.close()
 	s.notify()
 	return s.release(ctx)
 }
 
-// awaitWork is step 2, and returns the IDs of the holds that have outlasted it. The holds get their time after the graces, because
-// the work under a hold goes on after its Idempotent.
-func (s *State) awaitWork(ctx context.Context) (overdue map[uint64]bool) {
+// awaitWork is step 2. The holds get their time after the graces, because the work under a hold goes on after its Idempotent.
+func (s *State) awaitWork(ctx context.Context) {
 	limit := max(lease.GraceTime, s.cfg.CommandTimeout)
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(deadline)/2)
@@ -42,16 +54,11 @@ func (s *State) awaitWork(ctx context.Context) (overdue map[uint64]bool) {
 	s.await(ctx, min(s.cfg.CommandTimeout, time.Until(end)), func() bool {
 		return s.permits.areReleased() && haveEnded() || task.IsClosed(s.Canceled)
 	})
-	overdue = make(map[uint64]bool)
-	for _, h := range s.uncoveredHolds() {
-		overdue[h.ID] = true
-	}
-	return overdue
 }
 
 // awaitFunctions is the wait of step 3. A hold can outlast the function that has covered it, as in a goroutine, so it then gets
 // the time that step 2 hasn't given it.
-func (s *State) awaitFunctions(ctx context.Context, overdue map[uint64]bool) {
+func (s *State) awaitFunctions(ctx context.Context) {
 	limit := s.cfg.CommandTimeout
 	if deadline, ok := ctx.Deadline(); ok {
 		left := time.Until(deadline)
@@ -62,7 +69,7 @@ func (s *State) awaitFunctions(ctx context.Context, overdue map[uint64]bool) {
 		s.await(ctx, min(atMost, time.Until(end)), func() bool { return isOver() || task.IsClosed(s.Closed) })
 	}
 	await(limit, s.functions.haveEnded)
-	await(s.cfg.CommandTimeout, s.watchUncovered(overdue))
+	await(s.cfg.CommandTimeout, s.watchUncovered(s.cancellation.overdue))
 	await(unwindTime, s.permits.areReleased)
 	await(limit, s.closeIfNoFunction)
 }

@@ -4,8 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
-	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
@@ -59,34 +58,48 @@ type guard struct {
 	ctx      context.Context
 	holds    []*Context // of the holds and permits from which ctx derives
 	function *Function  // whose Cancel counts like the end of a hold; may be nil
-	pruned   sync.Once
+	// isSeparated says for each hold whether its release has left ctx live.
+	isSeparated []atomic.Bool
 }
 
 // guardOf omits a hold that has ended without canceling ctx, because context.WithoutCancel has then separated the two.
 func guardOf(ctx context.Context) *guard {
 	g := &guard{ctx: ctx}
 	for c := range Around(ctx) {
-		if ctx.Err() != nil || c.endOfHold() == nil {
+		if c.endOfHold() == nil || ctx.Err() != nil {
 			g.holds = append(g.holds, c)
 		}
 		if c.outlastsCaller { // its own guard has the other holds
 			break
 		}
 	}
+	g.isSeparated = make([]atomic.Bool, len(g.holds))
 	return g
 }
 
 // watch calls cancel when a hold has ended, or once ctx has been canceled for the given time. It ends when done is closed.
-func (g *guard) watch(patience time.Duration, done <-chan struct{}, cancel context.CancelCauseFunc) (unwatch func() bool) {
+func (g *guard) watch(patience time.Duration, done <-chan struct{}, cancel context.CancelCauseFunc) (unwatch func()) {
 	if cause := g.ended(); cause != nil { // the caller must not even start its work
 		cancel(cause)
 	}
-	return context.AfterFunc(g.ctx, func() {
+	stops := []func() bool{context.AfterFunc(g.ctx, func() {
 		if errors.Is(g.ctx.Err(), context.DeadlineExceeded) { // the result has a deadline of its own
 			patience = math.MaxInt64
 		}
 		cancel(g.awaitEnd(patience, done))
-	})
+	})}
+	for i, c := range g.holds {
+		if c != g.ctx { // if this runs late, the hold still counts
+			stops = append(stops, context.AfterFunc(c.Context, func() {
+				g.isSeparated[i].Store(errors.Is(context.Cause(c.Context), errs.ErrReleased) && g.ctx.Err() == nil)
+			}))
+		}
+	}
+	return func() {
+		for _, stop := range stops {
+			stop()
+		}
+	}
 }
 
 // endPoll is how often awaitEnd checks its holds.
@@ -100,8 +113,10 @@ func (g *guard) awaitEnd(patience time.Duration, done <-chan struct{}) error {
 			return cause
 		}
 		delay := min(endPoll, patience-time.Since(began))
-		for _, c := range g.holds {
-			delay = min(delay, max(time.Until(c.holder.ExpiresAt()), time.Millisecond))
+		for i, c := range g.holds {
+			if !g.isSeparated[i].Load() {
+				delay = min(delay, max(time.Until(c.holder.ExpiresAt()), time.Millisecond))
+			}
 		}
 		if !task.Sleep(delay, done) {
 			return nil
@@ -118,13 +133,9 @@ func (g *guard) ended() error {
 	if g.function != nil && g.function.isCanceled.Load() {
 		return errs.ErrClosed
 	}
-	g.pruned.Do(func() { // a hold that was released since guardOf, without canceling ctx, was separated too
-		if !errors.Is(context.Cause(g.ctx), errs.ErrReleased) {
-			g.holds = slices.DeleteFunc(g.holds, func(c *Context) bool { return errors.Is(context.Cause(c.Context), errs.ErrReleased) })
-		}
-	})
-	for _, c := range g.holds {
-		if cause := c.endOfHold(); cause != nil {
+	followsRelease := errors.Is(context.Cause(g.ctx), errs.ErrReleased) // IgnoreCancel passes a release on only after a moment
+	for i, c := range g.holds {
+		if cause := c.endOfHold(); cause != nil && (followsRelease || !g.isSeparated[i].Load()) {
 			return cause
 		}
 	}
