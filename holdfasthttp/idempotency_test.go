@@ -60,7 +60,7 @@ func TestRefusedRequestsDoNotRun(t *testing.T) {
 	send := serve(t, idempotent(t, holdfasthttp.IdempotencyConfig{Required: true, MaxRequestBytes: 3}, counting()))
 	for _, fields := range [][]string{
 		nil,
-		{key, key},
+		{key, "Idempotency-Key: other"},
 		{"Idempotency-Key: "},
 		{`Idempotency-Key: ""`},
 		{`Idempotency-Key: "open`},
