@@ -508,31 +508,36 @@ func TestShutdownReturnsTheRefusalOfAFunctionsRelease(t *testing.T) {
 
 func TestEnsureInAGraceDoesNotShareARefusal(t *testing.T) {
 	play(t, func(s scene) {
-		c := s.client("app")
-		var loads atomic.Int32
-		ensure := func(ctx context.Context) error {
-			load := func(context.Context) (int, bool, error) {
-				if loads.Add(1) == 3 { // the outsider's second attempt, which the insider then joins
-					time.Sleep(commitTime)
-				}
-				return 0, false, nil
+		c, fails := s.client("app"), make(chan struct{})
+		var creations atomic.Int32
+		load := func(context.Context) (int, bool, error) {
+			select {
+			case <-fails: // Shutdown begins during the load of the second attempt
+				time.Sleep(commitTime)
+			default:
 			}
-			return bubble.ErrOf(holdfast.Ensure(ctx, c, "token", load, func(context.Context) (int, error) { return 1, nil }))
+			return 0, false, nil
 		}
-		rival, joins := take(s, s.Ctx, s.client("other").Lock("token")), make(chan struct{})
-		insider := s.running(func() error {
-			return graceful["Idempotent"](s.Ctx, process{c}, func(ctx context.Context) error {
-				<-joins
-				return ensure(ctx)
-			})
-		})
-		outsider := s.running(func() error { return ensure(s.Ctx) })
-		s.unlock(rival)
-		time.Sleep(bubble.Moment)
-		close(joins)
+		create := func(context.Context) (int, error) {
+			if creations.Add(1) == 1 {
+				<-fails
+				return 0, assert.AnError
+			}
+			return 1, nil
+		}
+		ensure := func(ctx context.Context) error { return bubble.ErrOf(holdfast.Ensure(ctx, c, "token", load, create)) }
+		outside := func() error { return ensure(s.Ctx) }
+		first := s.running(outside)
+		// Any caller may begin the second attempt, so the insider waits among outsiders.
+		before := s.running(outside)
+		insider := s.running(func() error { return graceful["Idempotent"](s.Ctx, process{c}, ensure) })
+		after := s.running(outside)
+		close(fails)
+		require.ErrorIs(s, (<-first).Err, assert.AnError)
 		time.Sleep(bubble.Moment)
 		require.NoError(s, c.Shutdown(s.Ctx))
-		require.ErrorIs(s, (<-outsider).Err, holdfast.ErrClosed)
+		require.ErrorIs(s, (<-before).Err, holdfast.ErrClosed)
+		require.ErrorIs(s, (<-after).Err, holdfast.ErrClosed)
 		require.NoError(s, (<-insider).Err)
 	})
 }
