@@ -432,9 +432,9 @@ func TestShutdownWithTheContextOfAHoldReleasesAll(t *testing.T) {
 
 func TestShutdownReturnsOnTimeWithATicketAndAHungRedis(t *testing.T) {
 	playEach(t, 1, map[string]string{"fair": "fair", "write": "write"}, func(s scene, kind string) {
-		p := s.clients("app")
+		p, other := s.clients("app"), s.clients("other")
 		rival := s.running(func() error {
-			return runners[kind](s.Ctx, s.clients("other"), func(ctx context.Context) error { return chargeFor(ctx, lease) })
+			return runners[kind](s.Ctx, other, func(ctx context.Context) error { return chargeFor(ctx, lease) })
 		})
 		waiter := s.running(func() error { return runners[kind](s.Ctx, p, nothing) })
 		time.Sleep(settle)

@@ -251,10 +251,11 @@ func TestFunctionDoesNotStartAfterShutdownHasBegun(t *testing.T) {
 	playEach(t, 1, map[string]runner{"plain": runners["plain"], "multi": multi, "permit": runners["permit"], "Ensure": graceful["Ensure"], "Idempotent": graceful["Idempotent"]},
 		func(s scene, run runner) {
 			var c *holdfast.Client
-			var shutdown <-chan bubble.Result
+			var hasBegun atomic.Bool
+			shutdown := make(chan error, 1)
 			c = s.Connect(holdfast.WithObserver(func(e holdfast.Event) {
-				if _, ok := e.(holdfast.Acquired); ok && shutdown == nil {
-					shutdown = asyncErr(func() error { return c.Shutdown(s.Ctx) })
+				if _, ok := e.(holdfast.Acquired); ok && !hasBegun.Swap(true) {
+					go func() { shutdown <- c.Shutdown(s.Ctx) }()
 					time.Sleep(bubble.RoundTrip / 2)
 				}
 			}))
@@ -263,8 +264,7 @@ func TestFunctionDoesNotStartAfterShutdownHasBegun(t *testing.T) {
 				return nil
 			})
 			assert.ErrorIs(s, err, holdfast.ErrClosed)
-			time.Sleep(bubble.Moment)
-			require.NoError(s, (<-shutdown).Err)
+			require.NoError(s, <-shutdown)
 		})
 }
 
