@@ -66,6 +66,7 @@ func (e *ensurer[T]) attempt(ctx context.Context, loadFirst bool, seal func(), r
 	f, err := svc.Drain.Protect(ctx, h, lease.WithGrace)
 	defer svc.Drain.EndFunction(f)
 	defer svc.Drain.EndGrace(f)
+	defer e.hasResult.Store(true)
 	if err != nil {
 		a.err = err
 		svc.ReleaseOrLog(context.WithoutCancel(ctx), h)

@@ -57,6 +57,8 @@ type ensurer[T any] struct {
 	waiting context.Context // ends at the latest when the call returns
 	// isCreating means that its own attempt has the lock. Shutdown then ends the call only by canceling that attempt.
 	isCreating atomic.Bool
+	// hasResult means that this attempt only has to send its result. The end of its grace lets Shutdown cancel the caller.
+	hasResult atomic.Bool
 
 	endHooks     func(blocker string, err error)
 	hasEndedWait atomic.Bool
@@ -165,6 +167,9 @@ func (e *ensurer[T]) share(ctx, waitCtx context.Context, deadline time.Time, loa
 				if closing = waits.Drain.Closed; task.IsClosed(closing) {
 					closing = nil
 				}
+			}
+			if e.hasResult.Load() {
+				return (<-results).Val.(attempt[T]), nil
 			}
 			if e.isCreating.Load() && waitCtx.Err() == nil {
 				continue
