@@ -103,6 +103,31 @@ func TestChargeOutlastsAHoldFromWhichItIsSeparated(t *testing.T) {
 	})
 }
 
+// lateTimer is a context that is canceled only some time after its deadline, as on a busy machine.
+type lateTimer struct {
+	context.Context
+	deadline time.Time
+}
+
+func (c lateTimer) Deadline() (time.Time, bool) { return c.deadline, true }
+
+// Behind http.TimeoutHandler, the context of Idempotency has a timer of its own for the deadline at which the lock is released.
+func TestReleaseAtTheDeadlineCancelsIdempotent(t *testing.T) {
+	play(t, func(s scene) {
+		p, deadline := s.clients("app"), time.Now().Add(time.Second)
+		var charge <-chan bubble.Result
+		require.NoError(s, runners["plain"](s.Ctx, p, func(ctx context.Context) error {
+			ctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline.Add(time.Second))
+			s.Cleanup(cancel)
+			charge = s.running(func() error { return graceful["Idempotent"](lateTimer{ctx, deadline}, p, awaitCancel) })
+			time.Sleep(time.Until(deadline))
+			return nil
+		}))
+		time.Sleep(time.Until(deadline.Add(time.Second)))
+		require.Error(s, bubble.ErrOf(s.soon(charge)))
+	})
+}
+
 func TestReleaseRightAfterACancellationCancelsIdempotent(t *testing.T) {
 	play(t, func(s scene) {
 		p := s.clients("app")

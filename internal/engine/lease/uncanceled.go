@@ -66,7 +66,7 @@ type guard struct {
 func guardOf(ctx context.Context) *guard {
 	g := &guard{ctx: ctx}
 	for c := range Around(ctx) {
-		if c.endOfHold() == nil || ctx.Err() != nil {
+		if c.endOfHold() == nil || !isLive(ctx) {
 			g.holds = append(g.holds, c)
 		}
 		if c.outlastsCaller { // its own guard has the other holds
@@ -75,6 +75,12 @@ func guardOf(ctx context.Context) *guard {
 	}
 	g.isSeparated = make([]atomic.Bool, len(g.holds))
 	return g
+}
+
+// isLive reports whether ctx has neither ended nor passed its deadline. The timer of a deadline can run late.
+func isLive(ctx context.Context) bool {
+	deadline, ok := ctx.Deadline()
+	return ctx.Err() == nil && (!ok || time.Now().Before(deadline))
 }
 
 // watch calls cancel when a hold has ended, or once ctx has been canceled for the given time. It ends when done is closed.
@@ -91,7 +97,7 @@ func (g *guard) watch(patience time.Duration, done <-chan struct{}, cancel conte
 	for i, c := range g.holds {
 		if c != g.ctx { // if this runs late, the hold still counts
 			stops = append(stops, context.AfterFunc(c.Context, func() {
-				g.isSeparated[i].Store(errors.Is(context.Cause(c.Context), errs.ErrReleased) && g.ctx.Err() == nil)
+				g.isSeparated[i].Store(errors.Is(context.Cause(c.Context), errs.ErrReleased) && isLive(g.ctx))
 			}))
 		}
 	}
