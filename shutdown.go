@@ -20,7 +20,8 @@ import (
 //  2. It waits up to 10 s for these three, and up to one command timeout for the holds and permits of Lock and Acquire.
 //     This step takes at most half of the time that ctx has left.
 //  3. It cancels the functions of Do, elections, groups and jobs, and all others that still run, with the cause ErrClosed. It waits
-//     for them and their holds until shortly before the deadline of ctx, or else for one command timeout. An interrupted function must return an error.
+//     for them until shortly before the deadline of ctx, or else for one command timeout. Within that time, a hold that outlasts
+//     its function gets up to one command timeout. An interrupted function must return an error.
 //  4. It releases every hold that no running function relies on, even if other work under that hold is still running.
 //
 // With nothing held, that takes no time. Without a deadline, it takes at most [about 18 s]. If ctx ends meanwhile, Shutdown returns

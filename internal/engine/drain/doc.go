@@ -2,8 +2,8 @@
 //
 //  1. Refuse. [State.Stopped] is closed. From then on, an acquisition works only for work that has begun (admit.go).
 //  2. Wait, and cancel nothing: first for the functions that have a grace, and then for the holds that no function covers.
-//  3. Cancel. [State.Canceled] is closed, and the functions are canceled and awaited (function.go). So are the holds
-//     that outlast the function that has covered them.
+//  3. Cancel. [State.Canceled] is closed, and the functions are canceled and awaited (function.go). Then it waits for the
+//     holds that outlast the function that has covered them.
 //  4. Release. [State.Closed] is closed, so nothing is granted any more. Each [Registry] releases the holds that no running
 //     function relies on (release.go).
 //
