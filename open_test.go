@@ -353,7 +353,7 @@ func TestErrorNamesAProxyThatClosesTheConnectionAtHello(t *testing.T) {
 	go func() {
 		for conn, err := proxy.Accept(); err == nil; conn, err = proxy.Accept() {
 			_, _ = conn.Read(make([]byte, 1024)) // whatever it is
-			_ = conn.Close()
+			_ = conn.Close()                     // the client only has to see the connection end
 		}
 	}()
 	_, err = clienttest.Open(t, "redis://"+proxy.Addr().String()).Lock("n").IsLocked(t.Context())

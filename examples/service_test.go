@@ -130,7 +130,7 @@ func startPod(t *testing.T, bin, url string, d *deposits) *pod {
 	return p
 }
 
-// sendDeposits sends one deposit after the other, until the stopped process no longer replies.
+// sendDeposits sends one deposit after the other, until a request to the stopped process fails.
 func (p *pod) sendDeposits(ctx context.Context, address string, d *deposits) error {
 	for {
 		request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+address+"/accounts/ann/deposits?amount=1", nil)

@@ -1,5 +1,5 @@
 // Service is a whole main to copy: an HTTP server, a queue consumer and a job that stop safely at SIGTERM.
-// backend.go stands in for your database, queue and payment provider, and demo.go stops the service during a charge.
+// backend.go simulates your database, queue and payment provider, and demo.go stops the service during a charge.
 //
 //	go run ./examples/service                          runs the demo
 //	go run ./examples/service -listen 127.0.0.1:8080   serves until Ctrl-C; needs HOLDFAST_REDIS_URL
