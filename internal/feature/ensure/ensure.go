@@ -168,10 +168,11 @@ func (e *ensurer[T]) share(ctx, waitCtx context.Context, deadline time.Time, loa
 					closing = nil
 				}
 			}
+			isWaiting := waitCtx.Err() == nil // first, because the end of the creation's grace lets Shutdown cancel the caller
 			if e.hasResult.Load() {
 				return (<-results).Val.(attempt[T]), nil
 			}
-			if e.isCreating.Load() && waitCtx.Err() == nil {
+			if e.isCreating.Load() && isWaiting {
 				continue
 			}
 			if err := waits.CheckCanceled(waitCtx, e.lock.Name()); err != nil {
