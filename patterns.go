@@ -145,7 +145,7 @@ type Result struct {
 // holdfasthttp.Idempotency. For a value in your own store, use [Ensure]. If senders choose their own keys, put the
 // sender's account into the name too. Otherwise one account can get the result of another.
 //
-// fn runs under the lock with the given name, and gets the hold's context. The options are those of Locker.TryLock. So if another
+// fn runs under the lock with the given name. The options are those of Locker.TryLock. So if another
 // call with the same name is running, Idempotent waits for it only if you pass [Wait].
 //
 // Every success of fn is stored, even if the hold has ended meanwhile. So if fn is interrupted before its work is done, it must

@@ -128,6 +128,19 @@ func TestReleaseAtTheDeadlineCancelsIdempotent(t *testing.T) {
 	})
 }
 
+func TestIdempotentDoesNotBeginAfterADeadlineWhoseTimerIsLate(t *testing.T) {
+	play(t, func(s scene) {
+		p := s.clients("app")
+		require.NoError(s, runners["plain"](s.Ctx, p, func(context.Context) error { return nil })) // connects
+		afterTheAcquire := time.Now().Add(bubble.RoundTrip * 3 / 2)
+		err := graceful["Idempotent"](lateTimer{s.Ctx, afterTheAcquire}, p, func(context.Context) error {
+			s.Error("the function has begun")
+			return nil
+		})
+		require.ErrorIs(s, err, context.DeadlineExceeded)
+	})
+}
+
 func TestReleaseRightAfterACancellationCancelsIdempotent(t *testing.T) {
 	play(t, func(s scene) {
 		p := s.clients("app")

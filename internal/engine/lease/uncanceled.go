@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/internal/base/task"
+	"github.com/holdfast-go/holdfast/internal/conn/script"
 )
 
 // IgnoreCancel returns a context with the values and the deadline of ctx. It isn't canceled with ctx, unless a hold or
@@ -30,9 +31,17 @@ func IgnoreCancel(ctx context.Context) (_ context.Context, stop context.CancelFu
 
 // OutlastCaller returns the context for f, which must not have ended. It is like that of the hold of f, but ends GraceTime after the
 // caller's context. It still ends at once with that hold, with a hold around it, and at Cancel. The caller must call stop.
-func (f *Function) OutlastCaller() (_ context.Context, stop context.CancelFunc) {
+//
+// If the context of the hold has ended or passed its deadline, f must not begin, and OutlastCaller returns that context's error.
+func (f *Function) OutlastCaller() (_ context.Context, stop context.CancelFunc, err error) {
 	held := f.ctx.Load()
 	g := guardOf(held)
+	if !isLive(held) { // after guardOf, which may then have kept a hold that is separated from it
+		if held.Err() == nil {
+			return nil, nil, context.DeadlineExceeded
+		}
+		return nil, nil, script.ContextError(held)
+	}
 	g.function = f
 	parent, cancelTimer := withDeadlineOf(held, GraceTime)
 	result := NewContext(parent, held.kind, held.name, nil, held.holder, g.ended)
@@ -42,7 +51,7 @@ func (f *Function) OutlastCaller() (_ context.Context, stop context.CancelFunc) 
 		unwatch()
 		result.End(errs.ErrReleased)
 		cancelTimer()
-	}
+	}, nil
 }
 
 // withDeadlineOf returns a context that has the values of ctx, and ends only at its deadline plus extra.
@@ -62,7 +71,7 @@ type guard struct {
 	isSeparated []atomic.Bool
 }
 
-// guardOf omits a hold that has ended without canceling ctx, because context.WithoutCancel has then separated the two.
+// guardOf omits a hold that has ended while ctx is live, because context.WithoutCancel has then separated the two.
 func guardOf(ctx context.Context) *guard {
 	g := &guard{ctx: ctx}
 	for c := range Around(ctx) {

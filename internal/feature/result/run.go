@@ -6,7 +6,6 @@ import (
 	"errors"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
-	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lease"
 )
@@ -28,12 +27,13 @@ func (c *call) run(ctx context.Context) (_ Outcome, err error) {
 		return *cmp.Or(earlier, &Outcome{}), err
 	}
 	fnCtx := c.hold.Context()
-	if c.OutlastsCaller && fnCtx.Err() == nil {
-		var stop context.CancelFunc
-		fnCtx, stop = c.function.OutlastCaller()
+	if c.OutlastsCaller {
+		outlasting, stop, err := c.function.OutlastCaller()
+		if err != nil {
+			return Outcome{}, hold.Explain(fnCtx, errs.Failed("run", c.lock.Name(), err, false), c.hold.EndedError())
+		}
 		defer stop()
-	} else if c.OutlastsCaller { // it hasn't begun, and would be interrupted at once
-		return Outcome{}, hold.Explain(fnCtx, errs.Failed("run", c.lock.Name(), script.ContextError(fnCtx), false), c.hold.EndedError())
+		fnCtx = outlasting
 	}
 	value, err := c.callFn(fnCtx)
 	if errors.Is(err, ErrNoResult) && c.marker != nil {
