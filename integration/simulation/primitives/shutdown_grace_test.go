@@ -135,6 +135,18 @@ func TestGraceIsBounded(t *testing.T) {
 	}
 }
 
+func TestLongCommandTimeoutDoesNotLengthenTheGrace(t *testing.T) {
+	play(t, func(s scene) {
+		p := s.clients("app", holdfast.WithCommandTimeout(3*graceTime))
+		charge := s.running(func() error { return graceful["Idempotent"](s.Ctx, p, awaitCancel) })
+		start := time.Now()
+		shutdown := asyncErr(func() error { return p[0].Shutdown(s.Ctx) })
+		require.ErrorIs(s, (<-charge).Err, holdfast.ErrClosed)
+		s.RequireElapsed(start, graceTime, 1, "the function is canceled")
+		require.NoError(s, (<-shutdown).Err)
+	})
+}
+
 func TestCloseEndsTheGrace(t *testing.T) {
 	playEach(t, 1, graceful, func(s scene, run runner) {
 		p := s.clients("app")

@@ -49,7 +49,7 @@ func (s *State) awaitWork(ctx context.Context) {
 		limit = min(limit, time.Until(deadline)/2)
 	}
 	end := time.Now().Add(limit)
-	s.await(ctx, limit, func() bool { return !s.functions.hasGrace() || task.IsClosed(s.Canceled) })
+	s.await(ctx, min(lease.GraceTime, limit), func() bool { return !s.functions.hasGrace() || task.IsClosed(s.Canceled) })
 	haveEnded := s.watchUncovered(nil)
 	s.await(ctx, min(s.cfg.CommandTimeout, time.Until(end)), func() bool {
 		return s.permits.areReleased() && haveEnded() || task.IsClosed(s.Canceled)
