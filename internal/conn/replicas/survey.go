@@ -37,11 +37,14 @@ type surveys struct {
 // onNewPrimary forgets the sentinels, because the address may have moved to a server that has none.
 func (s *surveys) onNewPrimary(f failback) { *s = surveys{isRunning: s.isRunning, failback: f} }
 
-// noteReplicas keeps only the latest addresses, because replicas that restart as pods get new ones.
+// maxReplicaAddrs bounds the addresses of a survey, because replicas that restart as pods get new ones.
+const maxReplicaAddrs = 64
+
+// noteReplicas adds the addresses of c, and keeps only the latest ones.
 func (s *surveys) noteReplicas(c *Count) {
 	for _, r := range c.Online {
 		if !slices.Contains(s.replicas, r.Addr) {
-			s.replicas = append(s.replicas[max(len(s.replicas)+1-maxSentinels, 0):], r.Addr)
+			s.replicas = append(s.replicas[max(len(s.replicas)+1-maxReplicaAddrs, 0):], r.Addr)
 		}
 	}
 }

@@ -57,9 +57,8 @@ func (o *Options) Explain(err error) error {
 // ForMember returns the options that a multi lock or quorum passes to each of its members.
 //
 // Wait, UseBy, Continues and Majority are omitted, because the group decides them for each member. NeedsGrace is for plain locks.
-// The minimum hold time is
-// deferred and the maximum omitted, because both start only when the whole group is acquired. The result has no
-// spare capacity, so members can append to it concurrently.
+// The minimum hold time is deferred and the maximum omitted, because both start only when the whole group is acquired. The result
+// has no spare capacity, so members can append to it concurrently.
 func (o *Options) ForMember() []Option {
 	var opts []Option
 	if o.LeaseSet {

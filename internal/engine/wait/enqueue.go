@@ -56,10 +56,10 @@ func (l *Loop) Enqueue(ctx context.Context, r Request) (Grant, error) {
 	l.join(w, WorkOf(ctx, start, r.Wait))
 	switch {
 	case r.Blocking:
-		l.block(ctx, w, nil)
+		l.Block(ctx, w.done, nil)
 	case r.isSingleAttempt():
 		l.awaitReply(ctx, w, start)
-	case !l.block(ctx, w, time.After(r.Wait)):
+	case l.Block(ctx, w.done, time.After(r.Wait)):
 		l.awaitLastAttempt(ctx, w, start, l.timeOut(w))
 	}
 	if !task.IsClosed(w.done) {
@@ -68,27 +68,22 @@ func (l *Loop) Enqueue(ctx context.Context, r Request) (Grant, error) {
 	return w.grant, w.err
 }
 
-// block returns false if timeout fires before the wait ends.
-func (l *Loop) block(ctx context.Context, w *waiter, timeout <-chan time.Time) bool {
-	return !l.Block(ctx, w.done, timeout)
-}
-
-// awaitReply is block for a single attempt, which ends at its command timeout.
+// awaitReply is Block for a single attempt, which ends at its command timeout.
 func (l *Loop) awaitReply(ctx context.Context, w *waiter, start time.Time) {
 	deadline := start.Add(l.CommandTimeout)
-	for overdue := deadline; !l.block(ctx, w, time.After(time.Until(overdue))); {
+	for overdue := deadline; l.Block(ctx, w.done, time.After(time.Until(overdue))); {
 		if overdue = w.Sender.GrantDeadline(deadline); !overdue.After(time.Now()) {
 			return
 		}
 	}
 }
 
-// awaitLastAttempt is block for a waiter whose Wait has passed. On a slow link replyBy allows several round trips.
+// awaitLastAttempt is Block for a waiter whose Wait has passed. On a slow link replyBy allows several round trips.
 // An overload lengthens those to seconds, so a command that still waits for its turn doesn't get them.
 func (l *Loop) awaitLastAttempt(ctx context.Context, w *waiter, start, replyBy time.Time) {
 	least := max(min(time.Until(replyBy), MinLaterAttempt), MinFirstAttempt-time.Since(start))
-	if !l.block(ctx, w, time.After(least)) && time.Now().Before(replyBy) && !w.Sender.IsHeldBack() {
-		l.block(ctx, w, time.After(time.Until(replyBy)))
+	if l.Block(ctx, w.done, time.After(least)) && time.Now().Before(replyBy) && !w.Sender.IsHeldBack() {
+		l.Block(ctx, w.done, time.After(time.Until(replyBy)))
 	}
 }
 
