@@ -96,7 +96,8 @@ func TestPlannedFailoverWithAPauseGivesNoSecondHolder(t *testing.T) {
 			redistest.Eventually(t, func() bool { return replica.Admin().Exists(ctx, "before").Val() == 1 }, "the replicas have caught up")
 		}
 	}
-	require.NoError(t, old.Admin().Do(ctx, "client", "pause", (10*time.Minute).Milliseconds(), "write").Err())
+	admin := old.Server().Client(t)
+	require.NoError(t, admin.Do(ctx, "client", "pause", (10*time.Minute).Milliseconds(), "write").Err())
 	staleResult := make(chan error, 1)
 	go func() {
 		_, err := stale.Lock("during").TryLock(ctx)
@@ -107,9 +108,9 @@ func TestPlannedFailoverWithAPauseGivesNoSecondHolder(t *testing.T) {
 	_, err = current.Lock("during").Lock(ctx)
 	require.NoError(t, err)
 
-	require.Zero(t, old.Admin().Exists(ctx, "during").Val(), "the old primary grants nothing")
-	require.NoError(t, old.Admin().Do(ctx, "replicaof", "127.0.0.1", portOf(t, top)).Err())
-	require.NoError(t, old.Admin().Do(ctx, "client", "unpause").Err())
+	require.Zero(t, admin.Exists(ctx, "during").Val(), "the old primary grants nothing")
+	require.NoError(t, admin.Do(ctx, "replicaof", "127.0.0.1", portOf(t, top)).Err())
+	require.NoError(t, admin.Do(ctx, "client", "unpause").Err())
 	require.NoError(t, before.Unlock(ctx), "a hold survives")
 	stale.close()
 	require.Error(t, <-staleResult)
@@ -117,7 +118,7 @@ func TestPlannedFailoverWithAPauseGivesNoSecondHolder(t *testing.T) {
 
 // portOf returns the port of the primary that the sentinels name.
 func portOf(t *testing.T, top *topology.Topology) string {
-	addr, err := top.Sentinels()[0].Admin().Do(t.Context(), "sentinel", "get-master-addr-by-name", top.Endpoint().MasterName).StringSlice()
+	addr, err := top.Sentinels()[0].Server().Client(t).Do(t.Context(), "sentinel", "get-master-addr-by-name", top.Endpoint().MasterName).StringSlice()
 	require.NoError(t, err)
 	return addr[1]
 }

@@ -71,10 +71,11 @@ func TestLossIsReportedAtTheReleaseAfterTLSConnectionsWereClosed(t *testing.T) {
 	const name = "{order}:42"
 	restart := func(_ context.Context, n *topology.Node) error { return n.RestartEmpty() }
 	closeWithAlert := func(ctx context.Context, n *topology.Node) error {
-		if err := n.Admin().FlushAll(ctx).Err(); err != nil {
+		admin := n.Server().Client(t)
+		if err := admin.FlushAll(ctx).Err(); err != nil {
 			return err
 		}
-		return n.Admin().ClientKillByFilter(ctx, "type", "normal").Err()
+		return admin.ClientKillByFilter(ctx, "type", "normal").Err()
 	}
 	for setting, c := range map[string]struct {
 		kind   topology.Kind
@@ -124,7 +125,7 @@ func TestHealthyTLSConnectionsAreKept(t *testing.T) {
 	t.Parallel()
 	const name = "order:42"
 	url, primary := runWithTLS(t, topology.Single, name)
-	admin := primary.Admin().Conn()
+	admin := primary.Server().Client(t).Conn()
 	defer admin.Close()
 	connections := func() []string {
 		list, err := admin.ClientList(t.Context()).Result()

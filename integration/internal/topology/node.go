@@ -47,7 +47,7 @@ func (n *Node) Log() string { return n.server.Log() }
 func (n *Node) Server() *redistest.Server { return n.server }
 
 // Admin returns a client for inspecting and administering this server. It does not retry, and times out after a
-// second.
+// second. So a test that must pass on a busy machine sends a command that it doesn't repeat through Server().Client.
 func (n *Node) Admin() *redis.Client { return n.admin }
 
 // Kill ends the server with SIGKILL. Restart brings it back.

@@ -203,9 +203,14 @@ func (t *Topology) startSentinel(ctx context.Context) error {
 		}
 		// Shorten the sentinels' polling and gossip intervals. By default they take 10 s to turn a former master into
 		// a replica. The duration of a failover is unaffected. Redis 6.2 cannot configure this.
-		err = n.admin.Do(ctx, "sentinel", "debug", "info-period", 1000, "publish-period", 500).Err()
-		var refused redis.Error
-		if err != nil && !errors.As(err, &refused) {
+		err = redistest.Retry(ctx, func() error { // a busy machine can exceed adminTimeout
+			err := n.admin.Do(ctx, "sentinel", "debug", "info-period", 1000, "publish-period", 500).Err()
+			if _, isRefused := errors.AsType[redis.Error](err); isRefused {
+				return nil
+			}
+			return err
+		})
+		if err != nil {
 			return err
 		}
 	}
