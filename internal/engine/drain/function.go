@@ -148,6 +148,9 @@ func (s *State) uncoveredHolds() []Hold {
 func (s *State) cancelFunctions() {
 	s.cancel()
 	running, coversHold := s.functions.snapshot(), make(map[*lease.Function]bool)
+	if len(running) == 0 {
+		return
+	}
 	for _, h := range s.holds.list() {
 		for f := running.around(h.Origin); f != nil && !coversHold[f]; f = running.around(f.Origin()) {
 			coversHold[f] = true

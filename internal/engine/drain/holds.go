@@ -98,5 +98,5 @@ func (all *holds) haveEnded() bool {
 func (all *holds) list() []Hold {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	return slices.Collect(maps.Values(all.byID))
+	return slices.AppendSeq(make([]Hold, 0, len(all.byID)), maps.Values(all.byID))
 }
