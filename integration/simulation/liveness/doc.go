@@ -10,7 +10,7 @@
 // A table puts each kind of waiter beside each kind of crowd, with and without the permissions for notifications (crowds_test.go).
 //
 // Further workloads have a new name for each request, on a server of finite speed (names_test.go). Every request is
-// served while the server has room, and at least 0.8 of its capacity in an overload; with 20 or more clients, in most
+// served while the server has room, and at least 0.8 of its capacity in an overload; with several clients, in most
 // runs. No renewed hold is lost, and every Wait ends in time.
 //
 // Others have a server that is slow for reasons that shedding doesn't cure (names_slow_test.go). Each is played with the
