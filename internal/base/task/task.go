@@ -14,10 +14,12 @@ import (
 
 // Group starts goroutines until it is stopped, and can wait for them.
 type Group struct {
-	mu     sync.Mutex // keeps a goroutine from starting between Stop and Wait
 	wg     sync.WaitGroup
 	ctx    context.Context // it defines the lifetime of the group
 	cancel context.CancelCauseFunc
+
+	mu      sync.Mutex // also keeps a goroutine from starting between Stop and Wait
+	senders senders
 }
 
 // NewGroup returns a running group.
@@ -71,6 +73,7 @@ func (g *Group) Stop() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.cancel(errs.ErrClosed)
+	g.senders.dismiss()
 }
 
 // Wait blocks until all goroutines have returned.
@@ -92,15 +95,14 @@ func (g *Group) WaitFor(ctx context.Context, d time.Duration) bool {
 	return false
 }
 
-// RunDetachable runs f on a goroutine of the group and returns its result and true. If detach is closed or the
+// RunDetachable runs f, which sends commands, on a goroutine of the group and returns its result and true. If detach is closed or the
 // group is stopped first, it returns false at once. f then continues in the background, and its result goes to
 // abandoned, which may be nil.
 //
 // If the group is already stopped, f runs on the caller's goroutine. It must notice that and return promptly.
 func RunDetachable[T any](g *Group, detach <-chan struct{}, f func() T, abandoned func(T)) (T, bool) {
 	result, detached := make(chan T), make(chan struct{})
-	started := g.Go(func() {
-		GrowStack() // f sends a command
+	started := g.Send(func() {
 		got := f()
 		select {
 		case result <- got:

@@ -21,10 +21,7 @@ func (e *entry) wakeSenderLocked() {
 func (e *entry) startSenderLocked(first *command) {
 	e.ensureActiveLocked()
 	e.active.wake = make(chan struct{}, 1)
-	e.sending = e.svc.Tasks.Go(func() {
-		task.GrowStack()
-		e.runSender(first)
-	})
+	e.sending = e.svc.Tasks.Send(func() { e.runSender(first) })
 }
 
 // runSender sends commands until Redis has the desired state and every waiter is blocked by a local hold.

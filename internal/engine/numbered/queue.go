@@ -82,7 +82,7 @@ func (c *Client) startLocked(target *Target) *queue {
 		q = &queue{client: c, key: key, isRate: target.IsRate, wake: make(chan struct{}, 1)}
 		c.queues[key] = q
 	}
-	if !q.running && !c.cfg.Tasks.Go(q.run) {
+	if !q.running && !c.cfg.Tasks.Send(q.run) {
 		return nil
 	}
 	q.running = true
