@@ -12,12 +12,12 @@ import (
 	"github.com/holdfast-go/holdfast/internal/engine/lock"
 )
 
-// do implements Do for any Locker. A Do method must call it directly, or the call site is wrong.
-func do(ctx context.Context, l Locker, fn func(ctx context.Context) error, opts []Option) error {
+// do implements Do for any Locker. acquire locks l for the user's line. A Do method must call do directly, or that line is wrong.
+func do(ctx context.Context, l Locker, fn func(ctx context.Context) error, acquire func(hold.CallSite) (*Hold, error)) error {
 	if fn == nil {
 		return errs.Invalid("run under lock %s: the function is nil", errs.Quote(l.Name()))
 	}
-	h, err := l.Lock(ctx, hold.CallSiteAt(2).AddTo(opts)...)
+	h, err := acquire(hold.CallSiteAt(2))
 	if err != nil {
 		return err
 	}

@@ -94,7 +94,7 @@ type single struct{ lock *lock.Lock }
 var _ Locker = (*single)(nil)
 
 func newSingle(s *core.Services, kind *lock.Kind, name string, opts []LockOption) single {
-	return single{lock.New(s, kind, name, hold.Apply(&config{}, opts).nonReentrant)}
+	return single{lock.New(s, kind, name, hold.Collect(opts).nonReentrant)}
 }
 
 // Name returns the name of the lock.
@@ -152,7 +152,7 @@ func (l *single) TTL(ctx context.Context) (time.Duration, error) { return l.lock
 // Do acquires the lock, calls fn with the hold's Context, and releases the lock. It returns ErrLost if
 // the hold was lost before fn returned. See [Locker.Do] for other errors.
 func (l *single) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error {
-	return do(ctx, l, fn, opts)
+	return do(ctx, l, fn, func(site hold.CallSite) (*Hold, error) { return asHold(l.lock.Lock(ctx, site, opts...)) })
 }
 
 // loadRelease is lock.LoadQueued for the release of a plain lock.

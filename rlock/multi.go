@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/internal/conn/script"
+	"github.com/holdfast-go/holdfast/internal/engine/hold"
 )
 
 // MultiLock acquires several locks together: either all of them or none, like Redisson's RedissonMultiLock. The members
@@ -155,7 +156,7 @@ func (l *MultiLock) TryLock(ctx context.Context, opts ...Option) (*Hold, error) 
 // Do acquires all members as Lock does, calls fn with the hold's Context, and releases them, even if fn
 // panics. Its errors are those of [Locker.Do].
 func (l *MultiLock) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error {
-	return do(ctx, l, fn, opts)
+	return do(ctx, l, fn, func(site hold.CallSite) (*Hold, error) { return l.Lock(ctx, site.AddTo(opts)...) })
 }
 
 // acquire runs rounds until one acquires all members.

@@ -160,7 +160,7 @@ func (l *QuorumLock) TryLock(ctx context.Context, opts ...Option) (*Hold, error)
 // Do acquires the lock as Lock does, calls fn with the hold's Context, and releases the lock, even if
 // fn panics. Its errors are those of [Locker.Do].
 func (l *QuorumLock) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error {
-	return do(ctx, l, fn, opts)
+	return do(ctx, l, fn, func(site hold.CallSite) (*Hold, error) { return l.Lock(ctx, site.AddTo(opts)...) })
 }
 
 // memberTimeoutFor returns how long one member may take to reply if the lease is d. Waiting for a server

@@ -139,17 +139,17 @@ func awaitEnclosing(ctx context.Context, m member) {
 // majority is left.
 func (r *round) newContext() context.Context {
 	g := r.hold
-	scope := &owner.Scope{}
+	var holds []owner.Hold
 	for _, h := range g.snapshot() {
-		scope.Holds = append(scope.Holds, owner.ScopeOf(h.innerContext()).Holds...)
+		holds = append(holds, owner.ScopeOf(h.innerContext()).Holds...)
 	}
 	parent := lease.WithHookValues(g.parentCtx, g.snapshot()[0].innerContext()) // such as the member's span
 	if len(r.pending) > 0 {
-		scope.Holds = append(scope.Holds, &r.lateHolds)
+		holds = append(holds, &r.lateHolds)
 		pending := slices.DeleteFunc(slices.Concat(pendingIn(parent), r.pending), (*request).isDone)
 		parent = context.WithValue(parent, pendingKey{}, pending)
 	}
-	ctx := lease.NewContext(parent, "Hold", g.Name(), scope, g, r.cause)
+	ctx := lease.NewContext(parent, "Hold", g.Name(), owner.NewScope(holds...), g, r.cause)
 	onEnd := func() {
 		_ = ctx.Err() // calls r.cause, and cancels ctx if there is one
 		r.releaseLate()

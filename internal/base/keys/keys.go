@@ -30,10 +30,16 @@ func Suffixed(name, label string) string {
 // Private returns a key that Redisson doesn't use: name:holdfast:{name}:label, or name:holdfast:label if name has
 // its own hash tag. The key starts with name, so that an ACL pattern for the application's prefix covers it.
 func Private(name, label string) string {
+	return string(append(AppendPrivate(make([]byte, 0, 256), name), label...))
+}
+
+// AppendPrivate appends what precedes the label in a key of Private.
+func AppendPrivate(b []byte, name string) []byte {
+	b = append(append(b, name...), ":holdfast:"...)
 	if strings.Contains(name, "{") {
-		return name + ":holdfast:" + label
+		return b
 	}
-	return name + ":holdfast:{" + name + "}:" + label
+	return append(append(append(b, '{'), name...), "}:"...)
 }
 
 // WithMigrationGuard appends a key that never exists to the keys of a script. Redis then replies TRYAGAIN for as

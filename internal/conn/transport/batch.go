@@ -51,8 +51,12 @@ type batch struct {
 	queuedAt, sentAt time.Time
 	followers        []*batch      // whose commands it sends too
 	leader           *batch        // that has sent its commands, or nil
-	ready            chan struct{} // closed when it may leave, or when its leader has returned
+	isQueued         bool          // it couldn't leave at once
+	ready            chan struct{} // one slot; then gets one signal, when it may leave or when its leader has returned
 }
+
+// Poison implements reuse.Poisoner. Only a follower is reused, because followers read their leader at any time.
+func (b *batch) Poison() { *b = batch{class: classCount, ready: b.ready} }
 
 // hasRun reports whether the server has run one of the batch's scripts.
 func (b *batch) hasRun() bool {

@@ -64,12 +64,13 @@ func (b *batches) queueOf(waiting *batch) *[]*batch {
 
 // await blocks until b is ready. It returns false if b was canceled while it was still in the queue.
 func (s *server) await(b *batch) bool {
-	if b.ready == nil { // it has left at once
+	if !b.isQueued {
 		return true
 	}
 	if b.canceled != nil {
 		select {
 		case <-b.ready:
+			return true
 		case <-b.canceled:
 			if s.withdraw(b) {
 				return false
@@ -93,7 +94,7 @@ func (s *server) withdraw(b *batch) bool {
 	return i >= 0
 }
 
-// enqueue counts b as in flight, or else gives it a ready channel and makes it wait.
+// enqueue counts b as in flight, or else makes it wait.
 func (s *server) enqueue(b *batch) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -108,7 +109,10 @@ func (s *server) enqueue(b *batch) {
 			return
 		}
 	}
-	b.ready = make(chan struct{})
+	b.isQueued = true
+	if b.ready == nil {
+		b.ready = make(chan struct{}, 1)
+	}
 	*queue = append(*queue, b)
 	s.dispatchLocked(now)
 }
@@ -217,8 +221,8 @@ func (s *server) startLocked(now time.Time, b *batch, r route) {
 		c.spaced++
 		c.sentAt = now
 	}
-	if b.ready != nil {
-		close(b.ready)
+	if b.isQueued {
+		b.ready <- struct{}{}
 	}
 }
 
@@ -265,7 +269,7 @@ func (s *server) finish(b *batch) {
 	s.mu.Unlock()
 	for _, follower := range b.followers {
 		follower.leader = b
-		close(follower.ready)
+		follower.ready <- struct{}{}
 	}
 }
 

@@ -65,15 +65,26 @@ func hasOwnTimeout(c *script.Call) bool { return c.Inline || c.Timeout > 0 }
 // sendTo sends cmd, the command of c, to s and returns its outcome. first is ASKING after a redirection, and precedes cmd on
 // its connection.
 func (t *Transport) sendTo(ctx context.Context, s *server, c *script.Call, cmd *command, first ...redis.Cmder) outcome {
+	b := t.batchOf(s, c, cmd, first)
+	sent := t.sendBatch(ctx, s, c.Keys[0], b)
+	if sent == b.leader {
+		t.spareBatches.Put(b)
+	}
+	return sent.outcomeOf(cmd)
+}
+
+// batchOf returns the batch of sendTo.
+func (t *Transport) batchOf(s *server, c *script.Call, cmd *command, first []redis.Cmder) *batch {
 	// Until a cluster's slot map is loaded, s has no node. The command is then sent alone, because a shared batch could span
 	// several nodes, and would wait for the slowest.
-	b := &batch{class: s.classOf(c), isUrgent: hasOwnTimeout(c) || s.node == nil, isInline: c.Inline, hasShortTimeout: c.Timeout > 0}
+	b := t.spareBatches.Get()
+	*b = batch{class: s.classOf(c), isUrgent: hasOwnTimeout(c) || s.node == nil, isInline: c.Inline, hasShortTimeout: c.Timeout > 0, ready: b.ready}
 	b.cmds = append(append(b.own[:0], first...), cmd)
 	b.needsNode = len(first) > 0
 	if c.IsGrant != nil {
 		b.key = c.Keys[0]
 	}
-	return t.sendBatch(ctx, s, c.Keys[0], b).outcomeOf(cmd)
+	return b
 }
 
 // sendBatch blocks until the commands of b have their results, and returns the batch in which they were sent. s is the server

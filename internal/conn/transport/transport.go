@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/base/reuse"
 	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/conn/clock"
 	"github.com/holdfast-go/holdfast/internal/conn/restarts"
@@ -61,7 +62,8 @@ type Transport struct {
 	nodes         map[string]*server       // of a cluster, by address
 	unlisted      map[string]*redis.Client // see unlistedNode
 
-	lineage restarts.Lineage
+	lineage      restarts.Lineage
+	spareBatches reuse.Pool[batch, *batch]
 
 	inline          inlineState
 	hasCheckedHooks atomic.Bool                     // see checkClusterHooks

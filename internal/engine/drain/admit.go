@@ -29,17 +29,21 @@ func (s *State) Refuses(ctx context.Context, c Call) bool {
 	case task.IsClosed(s.Closed), c.NeedsGrace && !lease.HasGrace(ctx):
 		return true
 	}
+	return !s.isInsideHold(ctx, c)
+}
+
+func (s *State) isInsideHold(ctx context.Context, c Call) bool {
 	s.listHolds()
 	isEarlier := func(id uint64) bool { return c.FirstHoldID == 0 || id < c.FirstHoldID }
 	if s.holds.hasOwner(lease.OriginOf(ctx).OwnerID(), isEarlier) {
-		return false
+		return true
 	}
 	for held := range lease.Around(ctx) {
 		if slices.ContainsFunc(held.HoldIDs(), func(id uint64) bool { return isEarlier(id) && s.holds.has(id) }) {
-			return false
+			return true
 		}
 	}
-	return true
+	return false
 }
 
 // Admit calls begin, unless the call is refused. begin must do nothing and return false if the given channel is closed, and must

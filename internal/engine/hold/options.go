@@ -143,13 +143,18 @@ func Apply[T any, O ~func(*T)](target *T, opts []O) *T {
 	return target
 }
 
+// Collect returns the zero value with the options applied. It allocates only if there are any.
+func Collect[T any, O ~func(*T)](opts []O) (zero T) {
+	if len(opts) == 0 {
+		return zero
+	}
+	return *Apply(new(T), opts)
+}
+
 // ParseOptions applies opts, validates the result, and rounds the lease and the minimum hold time up to
 // whole milliseconds.
 func ParseOptions(opts []Option) (Options, error) {
-	if len(opts) == 0 {
-		return Options{}, nil
-	}
-	o := *Apply(&Options{}, opts)
+	o := Collect(opts)
 	var badLease, badMinHold, badMaxHold error
 	if o.LeaseSet {
 		badLease = lease.Check(o.Lease, "lease")

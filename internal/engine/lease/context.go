@@ -58,7 +58,7 @@ type HolderKey struct{}
 type HolderOfKey string
 
 // NewContext derives a Context from parent. check returns why holder has ended, or nil. scope is the scope of calls
-// that use the context, and must not be shared yet. If it is nil, they have the scope of parent.
+// that use the context, from owner.NewScope. If it is nil, they have the scope of parent.
 func NewContext(parent context.Context, kind, name string, scope *owner.Scope, holder Holder, check func() error) *Context {
 	c := &Context{parent: parent, kind: kind, name: name, scope: scope, scopeHolder: holder, holder: holder, check: check}
 	c.Context, c.End = context.WithCancelCause(parent)
@@ -71,9 +71,7 @@ func NewContext(parent context.Context, kind, name string, scope *owner.Scope, h
 	if direct, ok := c.values.(*Context); ok {
 		c.values = direct.values
 	}
-	if scope != nil {
-		scope.CacheIndex()
-	} else {
+	if scope == nil {
 		c.scope, c.scopeHolder = owner.ScopeOf(parent), parent.Value(HolderKey{})
 	}
 	return c
@@ -191,6 +189,9 @@ func EndedByHold(ctx context.Context) bool {
 // IgnoreHoldEnd returns a context for releasing a hold with that hold's own context. The result is canceled when
 // ctx is, unless EndedByHold(ctx): then it follows Outside(ctx) instead. The caller must call stop.
 func IgnoreHoldEnd(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
+	if innermost(ctx) == nil {
+		return ctx, func() {}
+	}
 	result, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	var watch func(context.Context)
 	watch = func(ctx context.Context) {

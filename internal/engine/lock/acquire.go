@@ -95,11 +95,13 @@ func (e *entry) onGrantedLocked(now time.Time, c *command, sentAt time.Time, res
 		c.line.poller.Arm(now, sched.Front, 0) // one poll finds out its real place
 	}
 
-	for _, w := range e.granteesLocked(now, c) {
-		e.grantAcquiredLocked(now, w, sentAt, res)
-	}
 	if c.line.id == lineReaders {
+		for _, w := range c.waiters() {
+			e.grantAcquiredLocked(now, w, sentAt, res)
+		}
 		e.onReadersGrantedLocked(now, c, sentAt, res)
+	} else {
+		e.grantAcquiredLocked(now, e.granteeLocked(now, c), sentAt, res)
 	}
 	for _, w := range c.line.tries.list() { // they shared the acquire with the waiter that won it
 		if w.hasReply() && e.blockedLocallyLocked(w) {
@@ -108,15 +110,15 @@ func (e *entry) onGrantedLocked(now time.Time, c *command, sentAt time.Time, res
 	}
 }
 
-// granteesLocked returns the waiters that a successful acquire or handoff is for. The claim belongs to the client, so
-// an exclusive lock goes to the waiter that is next now.
-func (e *entry) granteesLocked(now time.Time, c *command) []*waiter {
+// granteeLocked returns the waiter that a successful acquire or handoff is for, unless that is for the readers. The claim
+// belongs to the client, so an exclusive lock goes to the waiter that is next now.
+func (e *entry) granteeLocked(now time.Time, c *command) *waiter {
 	if c.line.id == lineExclusive && !e.isHeldLocked() {
 		if w := c.line.Next(now, e.needLocked()); w != nil && c.waiter.req.hasSameTerms(&w.req) {
-			return []*waiter{w}
+			return w
 		}
 	}
-	return c.waiters()
+	return c.waiter
 }
 
 // grantAcquiredLocked gives w its grant after a successful acquire or handoff, if it can use it.
@@ -209,7 +211,7 @@ func (e *entry) onBusyLocked(now time.Time, c *command, res result) {
 		if res.clients.OfferEnds > 0 && ttl == 0 { // the lock is free, but offered to another client
 			ttl = -1
 		}
-		interval = l.contender.Await(now, c.args.name(), res.clients, ttl)
+		interval = l.contender.Await(now, c.args.name(), res.clients, ttl, e.notifier(l.id))
 		ttl = -1 // the interval allows for it
 		if res.isString {
 			interval = min(interval, stringPoll(res.clients.Place))

@@ -96,7 +96,7 @@ func (e *entry) blockingDueLocked(l *line) (at time.Time, ok bool) {
 	if e.holdsBlockLocked(l.mode()) { // the release of the local hold wakes the sender
 		return at, kind.Queue != nil
 	}
-	if l.contender != nil && !at.IsZero() {
+	if !at.IsZero() {
 		at = task.Sooner(at, l.contender.RefreshAt())
 	}
 	return at, true
@@ -160,7 +160,7 @@ func (e *entry) newAcquireLocked(now time.Time, w *waiter) *command {
 	w.line.lastSent = e.active.attempts
 	// A retry that comes after another process's minimum hold time would run its job a second time.
 	shortMinHold := req.minHold > 0 && req.minHold < e.svc.CommandTimeout
-	return &command{
+	return e.newCommand(command{
 		kind:        cmdAcquire,
 		grantsLease: true,
 		retryEarly:  w.mode == waitTryOnce && shortMinHold,
@@ -169,5 +169,5 @@ func (e *entry) newAcquireLocked(now time.Time, w *waiter) *command {
 		waiter:      w,
 		line:        w.line,
 		busyCount:   e.active.contention.busyCount,
-	}
+	})
 }

@@ -7,16 +7,21 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/engine/core"
+	"github.com/holdfast-go/holdfast/internal/engine/drain"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
+	"github.com/holdfast-go/holdfast/internal/engine/lease"
 	"github.com/holdfast-go/holdfast/internal/engine/owner"
+	"github.com/holdfast-go/holdfast/internal/engine/sched"
+	"github.com/holdfast-go/holdfast/internal/engine/wait"
 )
 
 // Call is one acquisition in its caller's goroutine. A multi lock begins several before it finishes the first, so that
 // they share a round trip. Hooks run, and a Backoff panics, in that goroutine as for any other call.
 type Call struct {
 	lock  *Lock
-	req   *request
+	req   request
 	entry *entry
 	// isBatched reports that BeginTry has begun it, so that it may finish with another context.
 	isBatched bool
@@ -32,12 +37,70 @@ type Call struct {
 // BeginTry begins what TryLock does without the option Wait, and doesn't block. It returns false if the call has failed
 // already. The caller must call Close in either case.
 func (c *Call) BeginTry(ctx context.Context, l *Lock, opts ...hold.Option) bool {
-	req, err := l.newRequest(ctx, 0, opts, false)
-	*c = Call{lock: l, req: &req, entry: l.ref(), isBatched: true, err: err}
-	if err == nil {
+	*c = Call{entry: l.ref(), isBatched: true}
+	if c.err = c.prepare(ctx, l, 0, opts, false); c.err == nil {
 		c.begin(ctx, (*entry).wakeSenderAndUnlock)
 	}
 	return c.err == nil
+}
+
+// prepare validates the call, and sets its request. blocking is whether it waits if opts don't say.
+func (c *Call) prepare(ctx context.Context, l *Lock, site hold.CallSite, opts []hold.Option, blocking bool) error {
+	c.lock = l
+	if err := cmp.Or(l.obj.Validate(ctx, "lock"), l.svc.Runner.ChangedKey()); err != nil {
+		return err
+	}
+	o, err := hold.ParseOptions(opts)
+	if err != nil {
+		return err
+	}
+	if !o.Inner { // otherwise the call around it has checked them
+		l.svc.Setup.CheckOptions(&o)
+	}
+	scope := owner.ScopeOf(ctx)
+	now := time.Now()
+	work := wait.WorkOf(ctx, now, o.Wait)
+	work.Until = task.Sooner(work.Until, o.CallEnd)
+	work.Continues = o.Continues
+	var waitEnd time.Time
+	if o.CallBegan.IsZero() {
+		waitEnd = o.CallEnd
+	}
+	c.req = request{
+		kind:            l.kind,
+		scope:           *scope,
+		origin:          lease.OriginOf(ctx),
+		call:            drain.Call{FirstHoldID: cmp.Or(o.FirstHoldID, hold.NextID()), NeedsGrace: o.NeedsGrace},
+		lease:           cmp.Or(o.Lease, l.svc.Lease),
+		minHold:         o.MinHold,
+		maxHold:         o.MaxHold,
+		maxWait:         o.Wait,
+		autoRenew:       !o.LeaseSet,
+		minHoldDeferred: o.MinHoldDeferred,
+		nonReentrant:    l.nonReentrant,
+		blocks:          o.Waits(blocking),
+		start:           now,
+		callBegan:       cmp.Or(o.CallBegan, now),
+		callWaitEnd:     waitEnd,
+		deadline:        sched.DeadlineOf(ctx, now, o.UseBy),
+		work:            work,
+		role:            o.Role,
+		majority:        o.Majority,
+		unreported:      o.Unreported,
+		inner:           o.Inner,
+		reenters:        l.svc.Observe != nil && l.Encloses(scope),
+		callSite:        cmp.Or(o.CallSite, site),
+		callerDone:      ctx.Done(),
+	}
+	return scope.Owner.Check()
+}
+
+// run makes the whole call, after prepare.
+func (c *Call) run(ctx context.Context) (hold.Impl, error) {
+	c.entry = c.lock.ref()
+	defer c.Close(ctx)
+	c.begin(ctx, (*entry).sendAndUnlock)
+	return c.Finish(ctx)
 }
 
 func (c *Call) begin(ctx context.Context, sendAndUnlock func(*entry)) {
@@ -48,7 +111,7 @@ func (c *Call) begin(ctx context.Context, sendAndUnlock func(*entry)) {
 		c.endAcquire = svc.BeginAcquire(about)
 	}
 	if c.err = svc.Waits.CheckCall(ctx, c.entry.name, c.req.call); c.err == nil {
-		c.grant, c.waiter, c.err = c.entry.submit(c.req, sendAndUnlock)
+		c.grant, c.waiter, c.err = c.entry.submit(&c.req, sendAndUnlock)
 	}
 }
 
@@ -76,7 +139,7 @@ func (c *Call) Finish(ctx context.Context) (hold.Impl, error) {
 	if c.isBatched {
 		c.entry.nest(g, owner.ScopeOf(ctx))
 	}
-	h := c.entry.newHold(g.tracker.Enter(ctx), g, c.req)
+	h := c.entry.newHold(g.tracker.Enter(ctx), g, &c.req)
 	h.SetLimit(hold.NewLimit(c.req.maxHold))
 	c.report(g.tracker)
 	c.grant = nil

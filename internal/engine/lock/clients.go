@@ -33,15 +33,6 @@ func offerCall(a Args) script.Call {
 // name returns the lock of a command, as package sched identifies it.
 func (a *Args) name() sched.Name { return sched.Name{Key: a.Key, Channel: a.Channel} }
 
-// addCallerLocked makes the ticket of the exclusive line cover w.
-func (e *entry) addCallerLocked(w *waiter) {
-	l := w.line
-	if l.contender == nil {
-		l.contender = new(e.svc.Scheduler.NewContender(func() { e.onNotified(l) }))
-	}
-	l.contender.AddCaller(w.Deadline, e.needBeforeAcquireLocked(), w.req.waitEnd())
-}
-
 // queueAttemptLocked makes c, an acquire of the exclusive line, use the queue if anybody waits.
 func (e *entry) queueAttemptLocked(now time.Time, c *command) {
 	l := c.line
@@ -73,7 +64,7 @@ func (e *entry) leaveCommandLocked() *command {
 		return nil
 	}
 	name := l.contender.Name()
-	return &command{kind: cmdLeave, build: offerCall, args: Args{Key: name.Key, Channel: name.Channel, Clients: l.contender.Leave(name)}}
+	return e.newCommand(command{kind: cmdLeave, build: offerCall, args: Args{Key: name.Key, Channel: name.Channel, Clients: l.contender.Leave(name)}})
 }
 
 // followUp checks on the offers that a command has made. It needs no entry.

@@ -95,6 +95,7 @@
 //
 //	table.go       the entries of a client, and their reference counts
 //	entry.go       the entry, its mutex and its deferred effects
+//	spares.go      the parts of entries that are reused
 //	invariants.go  the checks that tests run at every unlock
 //	sender.go      the send loop, in the background or inline
 //	retry.go       backoff after a command without a reply

@@ -1,6 +1,7 @@
 package lock
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -66,14 +67,16 @@ type activity struct {
 	closedCheckAt time.Time // of the last checkClosed
 }
 
-// activities are unused and zero. A free lock needs one to acquire and one to release, which would be a sixth of the
-// memory that it allocates. Only a turn's server may point into an activity while the entry's mutex is free.
-var activities = sync.Pool{New: func() any { return &activity{} }}
-
 // effects are what must not run under the mutex. unlock runs them.
 type effects struct {
-	cancels   []func() // end the contexts of holds
+	cancels   []cancellation
 	callbacks []func() // everything else
+}
+
+// cancellation ends the context of a hold.
+type cancellation struct {
+	cancel context.CancelCauseFunc
+	cause  error
 }
 
 func (e *entry) lock() { e.mu.Lock() }
@@ -86,8 +89,8 @@ func (e *entry) unlock() {
 	due := e.effects
 	e.effects = effects{}
 	e.mu.Unlock()
-	for _, cancel := range due.cancels {
-		cancel()
+	for _, c := range due.cancels {
+		c.cancel(c.cause)
 	}
 	for _, callback := range due.callbacks {
 		callback()
@@ -96,23 +99,6 @@ func (e *entry) unlock() {
 
 // afterUnlockLocked defers f until the mutex is released.
 func (e *entry) afterUnlockLocked(f func()) { e.effects.callbacks = append(e.effects.callbacks, f) }
-
-// ensureActiveLocked creates the entry's activity if it has none.
-func (e *entry) ensureActiveLocked() {
-	if e.active == nil {
-		e.active = activities.Get().(*activity)
-	}
-}
-
-// dropActivityLocked gives up the entry's activity, if it has one. There must be no sender and no waiter.
-func (e *entry) dropActivityLocked() {
-	if e.active != nil {
-		e.active.turn.Cancel() // a sender that Close has ended may have left it
-		*e.active = activity{}
-		activities.Put(e.active)
-		e.active = nil
-	}
-}
 
 // isHeldLocked reports whether a grant is live, or expired but within its safety margin.
 func (e *entry) isHeldLocked() bool { return e.grants.len() > 0 || e.lapsed != nil }

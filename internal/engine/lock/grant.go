@@ -209,8 +209,8 @@ func (e *entry) releaseGrantLocked(now time.Time, g *grant) {
 
 // cancelContextLocked cancels the context of a hold, if it has one, as soon as the mutex is released.
 func (e *entry) cancelContextLocked(g *grant, cause error) {
-	if cancel := g.cancel; cancel != nil {
-		e.effects.cancels = append(e.effects.cancels, func() { cancel(cause) })
+	if g.cancel != nil {
+		e.effects.cancels = append(e.effects.cancels, cancellation{g.cancel, cause})
 	}
 }
 

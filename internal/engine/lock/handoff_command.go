@@ -62,7 +62,7 @@ func (e *entry) handOffByCommandLocked(now time.Time) *command {
 		return nil
 	}
 	req := &w.req
-	c := &command{kind: cmdHandoff, args: e.argsLocked(now, req.kind), ops: e.pending, waiter: w, line: w.line}
+	c := e.newCommand(command{kind: cmdHandoff, args: e.argsLocked(now, req.kind), ops: e.pending, waiter: w, line: w.line})
 	c.args.add(Write, 1, req.lease)
 	if e.handoffMethodLocked(now, req) == handoffByTransfer {
 		c.build = req.kind.Transfer
@@ -97,7 +97,7 @@ func (e *entry) onHandoffReplyLocked(now time.Time, c *command, reply script.Rep
 
 // onHandoffConfirmedLocked gives the lock to the waiter that is next now, if that waiter can use it.
 func (e *entry) onHandoffConfirmedLocked(now time.Time, c *command, sentAt time.Time, res result) {
-	w := e.granteesLocked(now, c)[0]
+	w := e.granteeLocked(now, c)
 	if e.claim.owned && e.commandMayPassLocked(now, w) {
 		e.grantAcquiredLocked(now, w, sentAt, res)
 	}

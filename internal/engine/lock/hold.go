@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/engine/core"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
@@ -105,8 +106,7 @@ func (h *Hold) InnerContext() context.Context {
 	h.once.Do(func() {
 		g := h.grant
 		e := g.entry
-		scope := &owner.Scope{Holds: []owner.Hold{g}}
-		h.ctx = lease.NewContext(h.parent, "Hold", e.name, scope, h, h.checkEnded)
+		h.ctx = lease.NewContext(h.parent, "Hold", e.name, owner.NewScope(g), h, h.checkEnded)
 		h.ctx.Hooked = len(e.svc.Instruments) > 0
 		e.lock()
 		defer e.unlock()
@@ -272,8 +272,8 @@ func (e *entry) releaseOverdueAndUnlock(ctx context.Context, now time.Time, g *g
 // If ctx had ended before the call (canceled), it waits for a grace period of a few round trips. If ctx ends
 // because a hold does, as in Unlock(hold.Context()), the context outside that hold takes its place.
 func (e *entry) waitForOp(ctx context.Context, op *pendingOp, opName string, canceled bool) error {
-	if len(op.done) > 0 { // the caller sent the command inline
-		return e.wrapError(opName, <-op.done)
+	if task.IsClosed(op.done) { // the caller sent the command inline
+		return e.wrapError(opName, op.err)
 	}
 	e.startOpTimeout(op)
 	var deadline <-chan time.Time
@@ -287,11 +287,11 @@ func (e *entry) waitForOp(ctx context.Context, op *pendingOp, opName string, can
 	}
 	for {
 		select {
-		case err := <-op.done:
-			if errors.Is(err, errOpTimeout) {
+		case <-op.done:
+			if errors.Is(op.err, errOpTimeout) {
 				return e.errUnconfirmed(opName, nil)
 			}
-			return e.wrapError(opName, err)
+			return e.wrapError(opName, op.err)
 		case <-deadline:
 			return e.errUnconfirmed(opName, nil)
 		case <-graceOver:
@@ -306,7 +306,7 @@ func (e *entry) waitForOp(ctx context.Context, op *pendingOp, opName string, can
 			ctx = lease.Outside(ctx)
 			ctxDone = ctx.Done()
 		case <-e.svc.Tasks.Done():
-			if len(op.done) > 0 { // Shutdown closes the client as soon as Redis has confirmed the last release
+			if task.IsClosed(op.done) { // Shutdown closes the client as soon as Redis has confirmed the last release
 				continue
 			}
 			return fmt.Errorf("%w: %s %s", errs.ErrClosed, opName, errs.Quote(e.name))
@@ -314,11 +314,11 @@ func (e *entry) waitForOp(ctx context.Context, op *pendingOp, opName string, can
 	}
 }
 
-// startOpTimeout makes the entry's timer send errOpTimeout to op after the command timeout.
+// startOpTimeout makes the entry's timer report errOpTimeout for op after the command timeout.
 func (e *entry) startOpTimeout(op *pendingOp) {
 	e.lock()
 	defer e.unlock()
-	if len(op.done) == 0 {
+	if !task.IsClosed(op.done) {
 		now := time.Now()
 		op.timeoutAt = now.Add(e.svc.CommandTimeout)
 		e.setTimerLocked(now, op.timeoutAt)

@@ -5,13 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+
+	"github.com/holdfast-go/holdfast/internal/base/reuse"
 )
 
 var invariantChecks atomic.Bool
 
 // EnableInvariantChecks makes every entry check its invariants at every entry.unlock, and panic on a
-// violation. Tests and the simulation call it. Each check takes time linear in the entry's size.
-func EnableInvariantChecks() { invariantChecks.Store(true) }
+// violation. Tests and the simulation call it. Each check takes time linear in the entry's size. It also calls reuse.Quarantine.
+func EnableInvariantChecks() {
+	invariantChecks.Store(true)
+	reuse.Quarantine()
+}
 
 func (e *entry) mustBeConsistentLocked() {
 	if err := e.checkInvariantsLocked(); err != nil {
@@ -66,6 +71,11 @@ func (e *entry) checkWaitersLocked() error {
 	}
 	if len(e.active.waiters.list()) != e.active.waiters.len {
 		return errors.New("the waiters are miscounted")
+	}
+	for _, w := range e.active.waiters.list() {
+		if w.line.id != w.req.line() {
+			return errors.New("a waiter has a line that has ended")
+		}
 	}
 	if l := e.lineLocked(lineFair); l != nil {
 		for w := range l.waiting() {

@@ -13,7 +13,7 @@ func consistentEntry(t *testing.T) *entry {
 	e.claim.owned, e.sending = true, true
 	kind := &Kind{Queue: &Queue{TicketTimeout: func(time.Duration) time.Duration { return time.Minute }}}
 	e.beginMarginLocked(time.Now(), &grant{kind: kind, state: grantEnded}, e.grants.first().lease)
-	e.listWaiterLocked(&waiter{req: request{kind: kind, blocks: true}, line: e.active.waiters.line(lineFair)})
+	e.listWaiterLocked(&waiter{req: request{kind: kind, blocks: true}, line: e.ensureLineLocked(lineFair)})
 	waiterIn := func(state waiterState) *waiter { return &waiter{req: request{kind: kind}, state: state} }
 	e.pending = []*pendingOp{
 		{kind: opReenter, waiter: waiterIn(waiterReentering)},
@@ -39,6 +39,7 @@ func TestCheckInvariantsDetectsEachViolation(t *testing.T) {
 		{"lapsed grant is live", func(e *entry) { e.lapsed.first().state = grantActive }, "listed as lapsed"},
 		{"waiter outside its line is counted", func(e *entry) { w := e.active.waiters.anyWaiter(); w.line.Leave(w) }, "waiters are miscounted"},
 		{"fair waiter's ticket is gone", func(e *entry) { e.active.waiters.anyWaiter().ticket.state = ticketGone }, "has no ticket"},
+		{"waiter's line is poisoned", func(e *entry) { e.active.waiters.anyWaiter().line = &line{id: lineCount} }, "a line that has ended"},
 		{"re-entry's waiter is undoing", func(e *entry) { e.pending[0].waiter.state = waiterUndoing }, "reenter is undoing"},
 		{"rollback's waiter is canceled", func(e *entry) { e.pending[1].waiter.state = waiterCanceled }, "rollback is canceled"},
 		{"release has a waiter", func(e *entry) { e.pending[2].waiter = e.pending[0].waiter }, "release is reentering"},

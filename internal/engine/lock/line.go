@@ -47,10 +47,10 @@ type line struct {
 	lastReplied uint64        // number of its latest attempt that got a reply
 	ticket      *ticket       // that all its waiters share; see Queue.PerClient
 
-	contender *sched.Contender // of lineExclusive, once a caller has waited in it; it has that line's subscriptions
-	poller    *sched.Poller    // of lineReaders or lineFair; see pollerLocked
-	listener  *sched.Listener  // of lineReaders or lineFair; nil until an attempt is busy
-	notified  bool             // the sender has yet to handle a wakeup from either
+	contender sched.Contender // only lineExclusive uses it; it has that line's subscriptions
+	poller    *sched.Poller   // of lineReaders or lineFair; see pollerLocked
+	listener  *sched.Listener // of lineReaders or lineFair; nil until an attempt is busy
+	notified  bool            // the sender has yet to handle a wakeup from either
 }
 
 // isEmpty reports whether the line has no waiters. l may be nil.
@@ -93,7 +93,7 @@ func (l *line) attemptAfter(now time.Time, interval, ttl time.Duration) {
 // pollerLocked returns the poller of the readers or of the fair line, which lasts as long as a caller waits there.
 func (e *entry) pollerLocked(l *line) *sched.Poller {
 	if l.poller == nil {
-		l.poller = e.svc.Scheduler.NewPollerOn(e.id.key, func() { e.onNotified(l) })
+		l.poller = e.svc.Scheduler.NewPollerOn(e.id.key, e.notifier(l.id))
 	}
 	return l.poller
 }
@@ -112,12 +112,19 @@ func (e *entry) subscribeLocked(l *line, channel string) {
 	}
 }
 
-func (e *entry) onNotified(l *line) {
-	e.lock()
-	defer e.unlock()
-	l.notified = true
-	if l.blocking > 0 { // also for a caller that joins before the sender has seen the line empty
-		e.wakeSenderLocked()
+// notifier returns the function with which a line's polls and subscriptions make an attempt due.
+func (e *entry) notifier(id lineID) func() {
+	return func() {
+		e.lock()
+		defer e.unlock()
+		l := e.lineLocked(id)
+		if l == nil {
+			return
+		}
+		l.notified = true
+		if l.blocking > 0 { // also for a caller that joins before the sender has seen the line empty
+			e.wakeSenderLocked()
+		}
 	}
 }
 
@@ -132,8 +139,6 @@ func (e *entry) refreshLinesLocked() {
 			l.poller = nil
 			l.listener = nil
 			l.ticket = nil
-		}
-		if l.blocking == 0 && l.contender != nil {
 			l.contender.Close()
 		}
 		isBlockedLocally := e.holdsBlockLocked(l.mode())

@@ -1,26 +1,21 @@
 package lock
 
 import (
-	"cmp"
 	"context"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/engine/core"
-	"github.com/holdfast-go/holdfast/internal/engine/drain"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
-	"github.com/holdfast-go/holdfast/internal/engine/lease"
 	"github.com/holdfast-go/holdfast/internal/engine/object"
 	"github.com/holdfast-go/holdfast/internal/engine/owner"
-	"github.com/holdfast-go/holdfast/internal/engine/sched"
-	"github.com/holdfast-go/holdfast/internal/engine/wait"
 )
 
 // Lock is a lock of one kind on one name. It has no state of its own: that is in the client's table.
 // rlock.Locker documents its methods.
 type Lock struct {
-	obj          *object.Object
+	obj          object.Object
 	svc          *core.Services
 	table        *table
 	kind         *Kind
@@ -29,14 +24,14 @@ type Lock struct {
 
 // New returns a lock. It sends nothing.
 func New(svc *core.Services, kind *Kind, name string, nonReentrant bool) *Lock {
-	return &Lock{obj: object.New(svc, name), svc: svc, table: tableFor(svc), kind: kind, nonReentrant: nonReentrant}
+	return &Lock{obj: object.Make(svc, name), svc: svc, table: tableFor(svc), kind: kind, nonReentrant: nonReentrant}
 }
 
 // Name returns the name that the lock was created with.
 func (l *Lock) Name() string { return l.obj.Name() }
 
 // Object returns the lock's key, for packages that send commands of their own.
-func (l *Lock) Object() *object.Object { return l.obj }
+func (l *Lock) Object() *object.Object { return &l.obj }
 
 // ref returns the lock's entry. The caller must call unref.
 func (l *Lock) ref() *entry { return l.table.ref(l.entryKey(), l.Name()) }
@@ -53,88 +48,31 @@ func (l *Lock) entryKey() entryKey { return entryKey{l.obj.RedisKey(), l.kind.La
 // Lock blocks until it has acquired the lock, unless opts limit the wait. site is the user's line, unless
 // opts name one.
 func (l *Lock) Lock(ctx context.Context, site hold.CallSite, opts ...hold.Option) (hold.Impl, error) {
-	req, err := l.newRequest(ctx, site, opts, true)
-	if err != nil {
+	var c Call
+	if err := c.prepare(ctx, l, site, opts, true); err != nil {
 		return nil, err
 	}
-	return l.acquire(ctx, &req)
+	return c.run(ctx)
 }
 
 // TryLock makes one attempt, unless opts allow a wait.
 func (l *Lock) TryLock(ctx context.Context, site hold.CallSite, opts ...hold.Option) (hold.Impl, error) {
-	req, err := l.newRequest(ctx, site, opts, false)
-	if err != nil {
+	var c Call
+	if err := c.prepare(ctx, l, site, opts, false); err != nil {
 		return nil, err
 	}
-	return l.acquire(ctx, &req)
+	return c.run(ctx)
 }
 
 // Resume makes one attempt to take over a detached hold. opts name the user's line.
 func (l *Lock) Resume(ctx context.Context, handle hold.Handle, opts ...hold.Option) (hold.Impl, error) {
-	req, err := l.newRequest(ctx, 0, opts, false)
-	if err != nil {
+	var c Call
+	if err := c.prepare(ctx, l, 0, opts, false); err != nil {
 		return nil, err
 	}
-	req.blocks = false
-	req.resume = resumeState{handle.HolderID, handle.Token, serverMillis(handle.ReservedUntil)}
-	return l.acquire(ctx, &req)
-}
-
-// newRequest validates a call. blocking is whether it waits if opts don't say.
-func (l *Lock) newRequest(ctx context.Context, site hold.CallSite, opts []hold.Option, blocking bool) (request, error) {
-	if err := cmp.Or(l.obj.Validate(ctx, "lock"), l.svc.Runner.ChangedKey()); err != nil {
-		return request{}, err
-	}
-	o, err := hold.ParseOptions(opts)
-	if err != nil {
-		return request{}, err
-	}
-	if !o.Inner { // otherwise the call around it has checked them
-		l.svc.Setup.CheckOptions(&o)
-	}
-	scope := owner.ScopeOf(ctx)
-	now := time.Now()
-	work := wait.WorkOf(ctx, now, o.Wait)
-	work.Until = task.Sooner(work.Until, o.CallEnd)
-	work.Continues = o.Continues
-	var waitEnd time.Time
-	if o.CallBegan.IsZero() {
-		waitEnd = o.CallEnd
-	}
-	return request{
-		kind:            l.kind,
-		scope:           *scope,
-		origin:          lease.OriginOf(ctx),
-		call:            drain.Call{FirstHoldID: cmp.Or(o.FirstHoldID, hold.NextID()), NeedsGrace: o.NeedsGrace},
-		lease:           cmp.Or(o.Lease, l.svc.Lease),
-		minHold:         o.MinHold,
-		maxHold:         o.MaxHold,
-		maxWait:         o.Wait,
-		autoRenew:       !o.LeaseSet,
-		minHoldDeferred: o.MinHoldDeferred,
-		nonReentrant:    l.nonReentrant,
-		blocks:          o.Waits(blocking),
-		start:           now,
-		callBegan:       cmp.Or(o.CallBegan, now),
-		callWaitEnd:     waitEnd,
-		deadline:        sched.DeadlineOf(ctx, now, o.UseBy),
-		work:            work,
-		role:            o.Role,
-		majority:        o.Majority,
-		unreported:      o.Unreported,
-		inner:           o.Inner,
-		reenters:        l.svc.Observe != nil && l.Encloses(scope),
-		callSite:        cmp.Or(o.CallSite, site),
-		callerDone:      ctx.Done(),
-	}, scope.Owner.Check()
-}
-
-// acquire runs a request and reports it to the observer.
-func (l *Lock) acquire(ctx context.Context, req *request) (hold.Impl, error) {
-	c := Call{lock: l, req: req, entry: l.ref()}
-	defer c.Close(ctx)
-	c.begin(ctx, (*entry).sendAndUnlock)
-	return c.Finish(ctx)
+	c.req.blocks = false
+	c.req.resume = resumeState{handle.HolderID, handle.Token, serverMillis(handle.ReservedUntil)}
+	return c.run(ctx)
 }
 
 // submit returns one of three things: a grant that needed no command, a waiter to block on, or an error.

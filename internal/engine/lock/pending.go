@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/conn/script"
 )
 
@@ -43,8 +44,17 @@ type pendingOp struct {
 	leaseDeadline    time.Time     // of the grant; after that a missing key is no loss
 	wasHeld          bool          // a handoff has found the claim since, so a missing key is no loss either
 	errAfterRollback error
-	timeoutAt        time.Time  // when its caller stops waiting; zero if not set, or already reported
-	done             chan error // two slots: for errOpTimeout and for the result
+	timeoutAt        time.Time     // when its caller stops waiting; zero if not set, or already reported
+	done             chan struct{} // closed when err is set
+	err              error         // its result, or errOpTimeout if that came first
+}
+
+// report gives the operation's caller its result, unless it has one.
+func (op *pendingOp) report(err error) {
+	if !task.IsClosed(op.done) {
+		op.err = err
+		close(op.done)
+	}
 }
 
 func (op *pendingOp) String() string { return op.kind.String() }
@@ -78,7 +88,7 @@ func (op *pendingOp) hasReenteringWaiter() bool { return op.kind == opReenter &&
 
 // addOpLocked queues an operation for the next command.
 func (e *entry) addOpLocked(op *pendingOp) *pendingOp {
-	op.done = make(chan error, 2)
+	op.done = make(chan struct{})
 	e.pending = append(e.pending, op)
 	return op
 }
@@ -108,7 +118,7 @@ func (e *entry) completeOpLocked(op *pendingOp, err error) {
 		e.finishWaiterLocked(op.waiter, nil, op.errAfterRollback)
 	}
 	op.waiter = nil
-	op.done <- err
+	op.report(err)
 }
 
 // completeOpsLocked completes several operations with the same result.
@@ -173,7 +183,7 @@ func (e *entry) timeOutOpsLocked(now time.Time) {
 			continue
 		}
 		op.timeoutAt = time.Time{}
-		op.done <- errOpTimeout
+		op.report(errOpTimeout)
 	}
 }
 

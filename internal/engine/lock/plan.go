@@ -30,6 +30,7 @@ const (
 	cmdTransfer                    // move the claim to a handle
 	cmdDequeue                     // remove tickets
 	cmdLeave                       // leave the queue of clients
+	cmdCount
 )
 
 func (k commandKind) String() string {
@@ -164,7 +165,7 @@ func (e *entry) needsUpdateLocked(now time.Time) bool {
 
 // updateCommandLocked makes a command that stores the current hold counts and leases.
 func (e *entry) updateCommandLocked(now time.Time) *command {
-	c := &command{kind: cmdUpdate, build: e.claim.kind.Update, args: e.argsLocked(now, e.claim.kind), ops: e.pending}
+	c := e.newCommand(command{kind: cmdUpdate, build: e.claim.kind.Update, args: e.argsLocked(now, e.claim.kind), ops: e.pending})
 	c.args.Seq = e.table.seq.Add(1)
 	for _, op := range e.pending {
 		c.grantsLease = c.grantsLease || op.lease > 0
@@ -183,7 +184,7 @@ func (e *entry) releaseCommandLocked(now time.Time) *command {
 	e.claim.releaseSent(now)
 	args := e.argsLocked(now, e.claim.kind)
 	args.ReservedUntil = int64(e.claim.reservedUntil)
-	c := &command{kind: cmdRelease, build: e.claim.kind.Release, args: args, ops: e.pending}
+	c := e.newCommand(command{kind: cmdRelease, build: e.claim.kind.Release, args: args, ops: e.pending})
 	e.queueReleaseLocked(c)
 	return c
 }

@@ -45,5 +45,7 @@ func (e *entry) handleReplyLocked(now time.Time, c *command, reply script.Reply,
 	case cmdDequeue:
 		e.onDequeueReplyLocked(c, reply)
 	case cmdLeave:
+	case cmdCount:
+		panic("a command is used after its reply")
 	}
 }

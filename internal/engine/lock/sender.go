@@ -20,7 +20,10 @@ func (e *entry) wakeSenderLocked() {
 // startSenderLocked starts the sender's goroutine, unless the client is closed. first may be nil.
 func (e *entry) startSenderLocked(first *command) {
 	e.ensureActiveLocked()
-	e.active.wake = make(chan struct{}, 1)
+	select {
+	case <-e.active.wake: // for an earlier sender
+	default:
+	}
 	e.sending = e.svc.Tasks.Send(func() { e.runSender(first) })
 }
 
@@ -117,10 +120,11 @@ func (e *entry) finishInline() {
 	}
 }
 
-// roundTrip sends a command once and handles the reply. inline means that it runs on a caller's goroutine.
+// roundTrip sends a command once, handles the reply, and ends the command. inline means that it runs on a caller's goroutine.
 // Its two halves have large frames, and are separate functions so that go-redis fits into the stack of task.GrowStack.
 func (e *entry) roundTrip(c *command, inline bool) {
 	e.handleReply(c, e.svc.Runner.Once(context.Background(), e.callFor(c, inline)))
+	e.table.spares.commands.Put(c)
 }
 
 // callFor returns the call for an attempt of c that is sent now.

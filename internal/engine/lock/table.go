@@ -21,6 +21,7 @@ type table struct {
 	mu      sync.Mutex // taken before entry.mu
 	entries map[entryKey]*entry
 
+	spares    spares
 	losses    losses
 	unlocked  boundedMap[ownerKey, bool]      // the explicit owners that have recently unlocked a hold; only for the text of an error
 	impatient boundedMap[entryKey, time.Time] // see Lock.PausePatience
@@ -103,7 +104,8 @@ func (t *table) newHolderID(o *owner.Owner) string {
 	if o != nil {
 		id = o.ID()
 	}
-	return t.svc.ClientID + ":" + id + ":" + strconv.FormatUint(t.seq.Add(1), 10)
+	var digits [20]byte
+	return t.svc.ClientID + ":" + id + ":" + string(strconv.AppendUint(digits[:0], t.seq.Add(1), 10))
 }
 
 // seqOf returns the sequence number of a holder ID, or 0 if it has none.

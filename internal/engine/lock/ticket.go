@@ -110,7 +110,7 @@ func (e *entry) dequeueCommandLocked() *command {
 	if e.claim.owned || e.abandoned {
 		args.CurrentHolderID = e.claim.holderID
 	}
-	return &command{kind: cmdDequeue, build: req.kind.Queue.Dequeue, args: args, tickets: sentTickets{remove: tickets}}
+	return e.newCommand(command{kind: cmdDequeue, build: req.kind.Queue.Dequeue, args: args, tickets: sentTickets{remove: tickets}})
 }
 
 // onDequeueReplyLocked handles the outcome of a dequeue. A ticket that can't be removed expires by itself.

@@ -11,6 +11,7 @@ import (
 // per call would be wasted, and would take 20 % of the time with 64 contending goroutines.
 type entryTimer struct {
 	timer *time.Timer
+	entry *entry
 	at    time.Time
 }
 
@@ -20,14 +21,15 @@ func (e *entry) setTimerLocked(now, at time.Time) {
 		return
 	}
 	e.stopTimerLocked()
-	e.timer = &entryTimer{time.AfterFunc(at.Sub(now), func() { e.svc.Tasks.Do(e.onTimer) }), at}
+	e.timer = e.newTimer(at.Sub(now))
+	e.timer.at = at
 }
 
 func (e *entry) stopTimerLocked() {
-	if e.timer != nil {
-		e.timer.timer.Stop()
-		e.timer = nil
+	if e.timer != nil && e.timer.timer.Stop() {
+		e.table.spares.timers.Put(e.timer)
 	}
+	e.timer = nil
 }
 
 // onTimer handles everything that is due, and sets the timer for the rest.

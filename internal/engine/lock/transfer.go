@@ -118,7 +118,7 @@ func (e *entry) transferCommandLocked(now time.Time) *command {
 		args.WriteLease = args.Lease
 	}
 	e.claim.leaseRequested(args.Lease)
-	return &command{kind: cmdTransfer, grantsLease: e.transfer.isNewHandle, build: kind.Transfer, args: args}
+	return e.newCommand(command{kind: cmdTransfer, grantsLease: e.transfer.isNewHandle, build: kind.Transfer, args: args})
 }
 
 // onTransferReplyLocked handles the outcome of a transfer.

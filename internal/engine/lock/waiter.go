@@ -85,7 +85,7 @@ func (w *waiter) hasBeenBusy(busy *busyReply) bool { return !busy.at.Before(w.re
 func (e *entry) enqueueLocked(now time.Time, req *request) *waiter {
 	e.ensureActiveLocked()
 	e.active.retry.onNewWaiter()
-	l := e.active.waiters.line(req.line())
+	l := e.ensureLineLocked(req.line())
 	// Without a subscription, a release since the last busy reply may have been missed, so try at once.
 	if l.isEmpty() && !l.listener.IsConfirmed() {
 		l.attemptNow()

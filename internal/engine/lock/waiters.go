@@ -29,14 +29,6 @@ type siblingKey struct {
 	mode      Mode
 }
 
-// line returns a line, and creates it if necessary.
-func (s *waiterSet) line(id lineID) *line {
-	if s.lines[id] == nil {
-		s.lines[id] = &line{id: id}
-	}
-	return s.lines[id]
-}
-
 // allLines returns the lines that have been used.
 func (s *waiterSet) allLines() iter.Seq[*line] {
 	return func(yield func(*line) bool) {
@@ -76,7 +68,7 @@ func (e *entry) listWaiterLocked(w *waiter) {
 		l.blocking++
 	}
 	if w.req.blocks && l.id == lineExclusive {
-		e.addCallerLocked(w)
+		l.contender.AddCaller(w.Deadline, e.needBeforeAcquireLocked(), w.req.waitEnd())
 	}
 	switch {
 	case l.id != lineFair:

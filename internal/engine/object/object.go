@@ -26,13 +26,16 @@ type Object struct {
 
 // New returns an object. It sends nothing. It copies name, whose bytes the user may reuse, so a primitive must keep
 // only Name and RedisKey.
-func New(s *core.Services, name string) *Object {
+func New(s *core.Services, name string) *Object { return new(Make(s, name)) }
+
+// Make is New for an object that is part of another value.
+func Make(s *core.Services, name string) Object {
 	name = strings.Clone(name)
 	key, err := s.Key(name)
 	if err == nil {
 		s.Setup.CheckName(name, key)
 	}
-	return &Object{Svc: s, name: name, key: key, err: err}
+	return Object{Svc: s, name: name, key: key, err: err}
 }
 
 // WithKey returns an object with the same name and another key. badValueText is as for SetOperations.

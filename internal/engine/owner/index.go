@@ -42,8 +42,16 @@ type indexCache struct {
 	index *index
 }
 
-// CacheIndex makes s and its later copies keep their index. Call it before s is shared.
-func (s *Scope) CacheIndex() { s.cache = new(indexCache) }
+// NewScope returns the scope inside the given holds. It and its copies keep their index.
+func NewScope(holds ...Hold) *Scope {
+	all := &struct { // in one allocation
+		scope Scope
+		cache indexCache
+		first [1]Hold
+	}{}
+	all.scope = Scope{Holds: append(all.first[:0], holds...), cache: &all.cache}
+	return &all.scope
+}
 
 // index returns the current index of s.Holds.
 func (s *Scope) index() *index {
@@ -153,9 +161,7 @@ func (l *LateHolds) Scope() *Scope {
 
 // Add adds holds to the set. Calls must not overlap, or follow Close.
 func (l *LateHolds) Add(holds []Hold) {
-	scope := &Scope{Holds: slices.Concat(l.Scope().Holds, holds)}
-	scope.CacheIndex()
-	l.scope.Store(scope)
+	l.scope.Store(NewScope(slices.Concat(l.Scope().Holds, holds)...))
 }
 
 // Close records that the set is complete. Until then, every lookup in a nested scope has to check it.

@@ -30,11 +30,7 @@ func (h *fakeHold) Scope() *Scope {
 }
 
 // inside returns the scope of a context that derives from the holds.
-func inside(holds ...Hold) *Scope {
-	s := &Scope{Holds: holds}
-	s.CacheIndex()
-	return s
-}
+func inside(holds ...Hold) *Scope { return NewScope(holds...) }
 
 // A scope is within its enclosing holds. An explicit owner starts outside them.
 func TestWithinFollowsEnclosingHolds(t *testing.T) {

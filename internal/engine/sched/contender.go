@@ -9,7 +9,6 @@ var never = time.Unix(1<<40, 0)
 // and says when the next attempt is due. Its owner's mutex guards it.
 type Contender struct {
 	scheduler *Scheduler
-	wake      func()
 
 	name      Name // as of the last attempt
 	place     Place
@@ -25,17 +24,17 @@ type Contender struct {
 	own, shared *Listener // nil unless it listens, or is about to
 }
 
-// NewContender returns a contender without a ticket. wake must cause an attempt; see NewPoller.
-func (s *Scheduler) NewContender(wake func()) Contender { return Contender{scheduler: s, wake: wake} }
+// NewContender returns a contender without a ticket.
+func (s *Scheduler) NewContender() Contender { return Contender{scheduler: s} }
 
 // Name returns what the last attempt was for.
 func (c *Contender) Name() Name { return c.name }
 
-// IsBehind reports whether other clients were ahead at the last reply. c may be nil.
-func (c *Contender) IsBehind() bool { return c != nil && c.place > Front }
+// IsBehind reports whether other clients were ahead at the last reply.
+func (c *Contender) IsBehind() bool { return c.place > Front }
 
-// IsQueued reports whether Redis had the ticket at the last reply. c may be nil.
-func (c *Contender) IsQueued() bool { return c != nil && c.place >= Front }
+// IsQueued reports whether Redis had the ticket at the last reply.
+func (c *Contender) IsQueued() bool { return c.place >= Front }
 
 // AddCaller records a caller that waits. need is how long it takes from its grant on, and waitEnd is zero if only
 // the deadline limits its wait.
@@ -114,8 +113,8 @@ func (c *Contender) OnReply(status Status) {
 
 // Await is called after OnReply if the attempt was refused and callers still wait. It subscribes, and returns how
 // long to wait for a call of wake before the next attempt. ttl is when the name becomes available without a release, or
-// negative if that isn't known.
-func (c *Contender) Await(now time.Time, name Name, status Status, ttl time.Duration) time.Duration {
+// negative if that isn't known. wake must cause an attempt, and must do the same in every call; see NewPoller.
+func (c *Contender) Await(now time.Time, name Name, status Status, ttl time.Duration, wake func()) time.Duration {
 	s := c.scheduler
 	previous := c.repliedAt
 	c.repliedAt = now
@@ -123,7 +122,7 @@ func (c *Contender) Await(now time.Time, name Name, status Status, ttl time.Dura
 		ttl = status.OfferEnds
 	}
 	if c.poller == nil {
-		c.poller = s.NewPollerOn(name.Key, c.wake)
+		c.poller = s.NewPollerOn(name.Key, wake)
 	}
 	c.subscribe(now, name, status, ttl)
 	poll := s.Poll
@@ -185,24 +184,16 @@ func (c *Contender) RefreshAt() time.Time {
 	return c.sentUntil.Add(-Gap(c.scheduler.RoundTrip()))
 }
 
-// Disarm cancels the extra poll of the last Await. c may be nil.
-func (c *Contender) Disarm() {
-	if c != nil {
-		c.poller.Disarm()
-	}
-}
+// Disarm cancels the extra poll of the last Await.
+func (c *Contender) Disarm() { c.poller.Disarm() }
 
-// SetPaused is Poller.SetPaused. c may be nil.
-func (c *Contender) SetPaused(isPaused bool) {
-	if c != nil {
-		c.poller.SetPaused(isPaused)
-	}
-}
+// SetPaused is Poller.SetPaused.
+func (c *Contender) SetPaused(isPaused bool) { c.poller.SetPaused(isPaused) }
 
 // Close ends the subscriptions and forgets the callers, when the last of them has left. c can be used again.
 func (c *Contender) Close() {
 	c.poller.Disarm()
 	c.own.Stop()
 	c.shared.Stop()
-	*c = Contender{scheduler: c.scheduler, wake: c.wake, name: c.name, place: c.place}
+	*c = Contender{scheduler: c.scheduler, name: c.name, place: c.place}
 }

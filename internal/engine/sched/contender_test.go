@@ -37,7 +37,7 @@ func TestTicketListensWhereItsPlaceCallsFor(t *testing.T) {
 			inBubble(t, func(t *testing.T, f *fixture) {
 				for range 2 {
 					f.ticket.OnReply(c.status)
-					f.ticket.Await(time.Now(), c.name, c.status, -1)
+					f.ticket.Await(time.Now(), c.name, c.status, -1, f.wake)
 					require.Equal(t, c.want, f.channels())
 				}
 			})

@@ -67,7 +67,7 @@ func inBubble(t *testing.T, test func(t *testing.T, f *fixture)) {
 			Go:                f.tasks.Go,
 			Done:              f.tasks.Done(),
 		}
-		f.ticket = f.NewContender(func() { f.wakes.Add(1) })
+		f.ticket = f.NewContender()
 		test(t, f)
 
 		f.ticket.Close()
@@ -123,7 +123,7 @@ func (f *fixture) attempt() Request { return f.ticket.Attempt(time.Now(), name, 
 // refuse handles the reply to a refused attempt, and returns the time until the next one.
 func (f *fixture) refuse(status Status, ttl time.Duration) time.Duration {
 	f.ticket.OnReply(status)
-	return f.ticket.Await(time.Now(), name, status, ttl)
+	return f.ticket.Await(time.Now(), name, status, ttl, f.wake)
 }
 
 // nextPoll is refuse, but also counts an extra poll.
@@ -146,3 +146,5 @@ func (f *fixture) timeToPoll(place Place, afterMiss time.Duration) time.Duration
 	<-woken
 	return time.Since(armedAt)
 }
+
+func (f *fixture) wake() { f.wakes.Add(1) }

@@ -46,7 +46,7 @@ type Member interface {
 // Line decides who goes next among the callers of one client: those that wait, in order of arrival, and then those that
 // were passed over. Of these the latest is first, because it tends to have the most time left.
 //
-// The zero value is empty. Its owner's mutex guards it. The body of a loop over a Line may call Leave, and in a loop over
+// The zero value is empty, and a Line must not be copied after its first use. Its owner's mutex guards it. The body of a loop over a Line may call Leave, and in a loop over
 // waiting callers also PassOver. A method that returns one caller returns nil if there is none.
 type Line[T Member] struct {
 	waiting, passed slots[T]

@@ -75,11 +75,13 @@ func (r *Request) Append(argv ...any) []any {
 	for _, part := range [...]string{" ", r.clientID, r.name.Variant, r.name.Channel} {
 		text = append(text, part...)
 	}
-	suffix := "queue"
+	keyAt := len(text)
+	text = append(keys.AppendPrivate(text, r.name.Key), "queue"...)
 	if r.name.Limit != 0 {
-		suffix += ":" + strconv.FormatInt(r.name.Limit, 10)
+		text = strconv.AppendInt(append(text, ':'), r.name.Limit, 10)
 	}
-	return append(all, keys.Private(r.name.Key, suffix), string(text))
+	both := string(text)
+	return append(all, both[keyAt:], both[:keyAt])
 }
 
 func bit(b bool) int64 {

@@ -15,6 +15,7 @@ type slots[T Member] struct {
 	// nodes is a binary tree in an array: node i has the children 2i and 2i+1. Its second half is the slots, and every other
 	// node has the least size of its children.
 	nodes []node[T]
+	first [2]node[T] // the array of nodes until a second caller arrives
 }
 
 type node[T Member] struct {
@@ -27,7 +28,9 @@ func (s *slots[T]) push(c T) {
 	if s.length == 0 {
 		s.used = 0
 	}
-	if s.used == len(s.nodes)/2 {
+	if s.nodes == nil {
+		s.nodes = s.first[:]
+	} else if s.used == len(s.nodes)/2 {
 		s.compact()
 	}
 	c.caller().slot = s.used
@@ -49,7 +52,7 @@ func (s *slots[T]) compact() {
 		capacity *= 2
 	}
 	old := s.nodes[len(s.nodes)/2:]
-	*s = slots[T]{nodes: make([]node[T], 2*capacity)}
+	s.length, s.used, s.nodes = 0, 0, make([]node[T], 2*capacity)
 	for i := range s.nodes {
 		s.nodes[i].size = noSize
 	}
@@ -58,6 +61,7 @@ func (s *slots[T]) compact() {
 			s.push(n.caller)
 		}
 	}
+	clear(s.first[:])
 }
 
 func (s *slots[T]) set(slot int, n node[T]) {

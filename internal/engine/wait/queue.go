@@ -71,7 +71,7 @@ func (l *Loop) queueLocked(r *Request) *queue {
 		return q
 	}
 	q := &queue{loop: l, key: r.Key, variant: r.Variant, order: r.Order, name: r.Clients, sender: r.Sender}
-	q.contender = l.Scheduler.NewContender(q.wake)
+	q.contender = l.Scheduler.NewContender()
 	if r.Key != "" {
 		if l.queues == nil {
 			l.queues = make(map[string][]*queue)

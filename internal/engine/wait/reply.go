@@ -234,7 +234,7 @@ func (q *queue) applyVerdictLocked(now time.Time, status sched.Status) {
 		q.wakeAtLocked(now.Add(q.backoff))
 	case q.line.Len() == q.timedOut.Len(): // they have made another ask due
 	default: // it is timed from when this ask was sent, so that it reaches Redis on time, whatever the distance
-		q.wakeAtLocked(q.last.sentAt.Add(q.contender.Await(now, q.name, status, q.last.ttl)))
+		q.wakeAtLocked(q.last.sentAt.Add(q.contender.Await(now, q.name, status, q.last.ttl, q.wake)))
 	}
 }
 
