@@ -68,7 +68,7 @@ func (e *Expirable) Do(ctx context.Context, fn func(ctx context.Context) error, 
 	if fn == nil {
 		return errs.Invalid("run with a permit of %s: the function is nil: pass the work to do", errs.Quote(e.Name()))
 	}
-	p, err := e.Acquire(ctx, hold.CallSiteAt(1).AddTo(opts)...)
+	p, err := firstPermit(e.acquire(ctx, 1, opts, true))
 	if err != nil {
 		return err
 	}
@@ -98,7 +98,9 @@ func (e *Expirable) acquire(ctx context.Context, n int, opts []Option, blocking 
 	if err != nil {
 		return nil, err
 	}
-	options.CallSite = cmp.Or(options.CallSite, hold.CallSiteAt(2))
+	if options.CallSite == 0 {
+		options.CallSite = hold.CallSiteAt(2)
+	}
 	a := e.newAcquisition(opAcquire, n, options)
 	acquire := func() error { return e.explain(a.acquireAll(ctx, e.request(int64(n), options, blocking)), options) }
 	undo := func() error { return e.releaseExisting(ctx, a.ids) }

@@ -20,7 +20,7 @@ local function read_state(is_empty)
   if not free then
     return nil, set
   end
-  local expired = is_empty and 0 or redis.call('ZCOUNT', permits, '-inf', format_int(now))
+  local expired = is_empty and 0 or redis.call('ZCOUNT', permits, '-inf', now_text)
   return set and free + expired or 0, set, expired
 end
 

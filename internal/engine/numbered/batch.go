@@ -1,35 +1,47 @@
 package numbered
 
 import (
+	"slices"
+
 	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/conn/throttle"
 )
 
-// Batch is a group of operations that are chosen when their command is built. No caller waits for them, and the
-// client retries until their outcome is known. The functions run on the goroutine that sends the key's commands,
-// and must not block on Redis.
-type Batch struct {
-	Target *Target
-	// Work, unless it is nil, returns what the batch would ask for now, if that is new work. See Client.WorkChanged.
-	Work func() throttle.Work
-	// Build returns at most limit operations, possibly none. Only their Verb, Args, Grants and RetriedWithin are used.
-	Build func(limit int) []Operation
+// Batch is a group of operations that are chosen when their command is built. No caller waits for them. The methods
+// run on the goroutine that sends the key's commands, and must not block on Redis.
+type Batch interface {
+	// Work returns what the batch would ask for now, or the zero value if that is no new work. See Client.WorkChanged.
+	Work() throttle.Work
+	// Build returns at most limit operations, possibly none. Only their Verb, Args, Grants, RetriedWithin and OnCancel are used.
+	// With Drop, an operation isn't retried for its own sake.
+	Build(limit int) []Operation
 	// OnReplies is called once, with a reply for each operation.
-	OnReplies func([]Reply)
+	OnReplies([]Reply)
 	// OnStuck is called after each attempt that fails with an error that may never go away. Retries continue.
-	OnStuck func(error)
-	// BestEffort means that the operations aren't retried for their own sake. OnStuck may be nil then.
-	BestEffort bool
+	OnStuck(error)
+}
+
+// submission is a batch that isn't built yet.
+type submission struct {
+	Batch
+	target *Target
+}
+
+// builtBatch collects the replies to the operations of a batch.
+type builtBatch struct {
+	Batch
+	replies []Reply
+	missing int
 }
 
 // Submit adds a batch to the next command that has room for it. It doesn't block. If the client is closed, it
-// returns false and none of the batch's functions is called.
-func (c *Client) Submit(b Batch) bool {
+// returns false and none of the batch's methods is called.
+func (c *Client) Submit(t *Target, b Batch) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	q := c.startLocked(b.Target)
+	q := c.startLocked(t)
 	if q != nil {
-		q.batches = append(q.batches, b)
+		q.batches = append(q.batches, submission{b, t})
 	}
 	return q != nil
 }
@@ -56,49 +68,47 @@ func (c *Client) LastError(t *Target) error {
 	return nil
 }
 
-// buildBatches builds the first batches that use script s, until they have limit operations. They have a limit of
-// their own, so that a backlog of other operations cannot starve them. A batch that is submitted meanwhile is left
+// buildBatches builds the first batches that use script s, until they have limit operations, and appends those to ops. They have
+// a limit of their own, so that a backlog of other operations cannot starve them. A batch that is submitted meanwhile is left
 // for the next command.
-func (q *queue) buildBatches(s *script.Script, limit int) (ops []*pendingOp, built []Batch) {
+func (q *queue) buildBatches(ops []*pendingOp, s *script.Script, limit int) []*pendingOp {
 	q.client.mu.Lock()
 	submitted := q.batches // only this goroutine removes any
 	q.client.mu.Unlock()
 	n := 0
-	for ; n < len(submitted) && len(ops) < limit && submitted[n].Target.script == s; n++ {
-		if more := submitted[n].build(limit); len(more) > 0 {
-			ops, built = append(ops, more...), append(built, submitted[n])
-		}
+	for end := len(ops) + limit; n < len(submitted) && len(ops) < end && submitted[n].target.script == s; n++ {
+		ops = submitted[n].build(ops, limit)
 	}
 	q.batchSkipped = n == 0 && len(submitted) > 0
 	q.client.mu.Lock()
 	defer q.client.mu.Unlock()
-	clear(q.batches[:n])
-	q.batches = q.batches[n:]
-	return ops, built
+	q.batches = slices.Delete(q.batches, 0, n)
+	return ops
 }
 
-// build returns the batch's operations. The last of them to finish calls OnReplies.
-func (b Batch) build(limit int) []*pendingOp {
+// build appends the batch's operations to ops.
+func (b submission) build(ops []*pendingOp, limit int) []*pendingOp {
 	operations := b.Build(limit)
 	if len(operations) == 0 {
 		b.OnReplies(nil)
+		return ops
 	}
-	ops, replies, missing := make([]*pendingOp, len(operations)), make([]Reply, len(operations)), len(operations)
-	onCancel := Resolve
-	if b.BestEffort {
-		onCancel = Drop
-	}
+	built := &builtBatch{Batch: b.Batch, replies: make([]Reply, len(operations)), missing: len(operations)}
+	pending := make([]pendingOp, len(operations))
 	for i, op := range operations {
-		ops[i] = &pendingOp{
-			canceled: true,
-			Target:   b.Target, Verb: op.Verb, Args: op.Args, Grants: op.Grants, RetriedWithin: op.RetriedWithin, OnCancel: onCancel,
-			OnLateResult: func(reply Reply) {
-				replies[i] = reply
-				if missing--; missing == 0 {
-					b.OnReplies(replies)
-				}
-			},
+		pending[i] = pendingOp{
+			canceled: true, batch: built, index: i,
+			Target: b.target, Verb: op.Verb, Args: op.Args, Grants: op.Grants, RetriedWithin: op.RetriedWithin, OnCancel: op.OnCancel,
 		}
+		ops = append(ops, &pending[i])
 	}
 	return ops
+}
+
+// finish records the reply to an operation. The last one calls OnReplies.
+func (b *builtBatch) finish(index int, reply Reply) {
+	b.replies[index] = reply
+	if b.missing--; b.missing == 0 {
+		b.OnReplies(b.replies)
+	}
 }

@@ -7,24 +7,30 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/conn/throttle"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
+// additions is a Batch that adds numbers.
+type additions struct {
+	t       testing.TB
+	ops     []Operation
+	replies chan []Reply
+}
+
+func (additions) Work() throttle.Work     { return throttle.Work{} }
+func (a additions) Build(int) []Operation { return a.ops }
+func (a additions) OnReplies(all []Reply) { a.replies <- all }
+func (a additions) OnStuck(err error)     { a.t.Error(err) }
+
 // batch returns a batch that adds each number, and the channel for its replies.
 func (n *counter) batch(numbers ...int64) (Batch, <-chan []Reply) {
-	replies := make(chan []Reply, 1)
-	return Batch{
-		Target: n.target,
-		Build: func(int) (ops []Operation) {
-			for _, by := range numbers {
-				ops = append(ops, Operation{Verb: "add", Args: []any{by}})
-			}
-			return ops
-		},
-		OnReplies: func(r []Reply) { replies <- r },
-		OnStuck:   func(err error) { n.t.Error(err) },
-	}, replies
+	b := additions{t: n.t, replies: make(chan []Reply, 1)}
+	for _, by := range numbers {
+		b.ops = append(b.ops, Operation{Verb: "add", Args: []any{by}, OnCancel: Resolve})
+	}
+	return b, b.replies
 }
 
 func TestBatchJoinsTheCommandThatSubmitsItAndRunsOnce(t *testing.T) {
@@ -32,7 +38,7 @@ func TestBatchJoinsTheCommandThatSubmitsItAndRunsOnce(t *testing.T) {
 	n := newCounter(t)
 	b, replies := n.batch(10, 100)
 	op := n.operation(Drop, 1)
-	op.OnSend = func() { n.Submit(b) }
+	op.OnSend = func() { n.Submit(n.target, b) }
 	n.proxy.Add(faultproxy.Rule{Match: scripts, Times: 1, Do: faultproxy.CloseAfterForward})
 	own := n.Do(t.Context(), op)
 	require.EqualValues(t, 1, own.N)
@@ -49,7 +55,7 @@ func TestBatchThatDidNotRunIsHandedBack(t *testing.T) {
 	n := newCounter(t)
 	n.proxy.Add(faultproxy.Rule{Match: scripts, Do: faultproxy.Refusal("LOADING Redis is loading the dataset in memory")})
 	b, replies := n.batch(1)
-	require.True(t, n.Submit(b))
+	require.True(t, n.Submit(n.target, b))
 	reply := redistest.Receive(t, replies, "the replies")[0]
 	require.True(t, reply.Retry)
 	require.False(t, reply.MaybeRan)

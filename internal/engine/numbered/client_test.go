@@ -241,18 +241,11 @@ func TestOnlyEssentialOperationsRunWhenMemoryIsFull(t *testing.T) {
 	require.ErrorIs(t, n.add(t.Context(), Drop, 10).Err, errs.ErrDenied)
 	require.Zero(t, n.direct.DBSize(t.Context()).Val(), "a refused command leaves no record")
 
-	beside := make(chan Reply, 1)
+	b, beside := n.batch(100)
 	release := n.operation(Deliver, 1)
-	release.OnSend = sync.OnceFunc(func() {
-		n.Submit(Batch{
-			Target:    n.target,
-			Build:     func(int) []Operation { return []Operation{n.operation(Drop, 100)} },
-			OnReplies: func(replies []Reply) { beside <- replies[0] },
-			OnStuck:   func(err error) { t.Error(err) },
-		})
-	})
+	release.OnSend = sync.OnceFunc(func() { n.Submit(n.target, b) })
 	require.NoError(t, n.Do(t.Context(), release).Err)
-	require.ErrorIs(t, redistest.Receive(t, beside, "the reply of the batch").Err, errs.ErrDenied, "an operation in the same command")
+	require.ErrorIs(t, redistest.Receive(t, beside, "the reply of the batch")[0].Err, errs.ErrDenied, "an operation in the same command")
 	require.Equal(t, "1", n.direct.Get(t.Context(), n.key).Val())
 }
 
@@ -273,13 +266,8 @@ func TestLargeBatchIsSplit(t *testing.T) {
 	const operations = 1500
 	n := newCounter(t)
 	tooLong := n.proxy.Add(faultproxy.Rule{Match: func(cmd []string) bool { return len(cmd) > 3999 }})
-	replies := make(chan []Reply, 1)
-	n.Submit(Batch{
-		Target:    n.target,
-		Build:     func(int) []Operation { return slices.Repeat([]Operation{n.operation(Drop, 1)}, operations) },
-		OnReplies: func(all []Reply) { replies <- all },
-		OnStuck:   func(err error) { t.Error(err) },
-	})
+	b, replies := n.batch(slices.Repeat([]int64{1}, operations)...)
+	n.Submit(n.target, b)
 	for i, reply := range redistest.Receive(t, replies, "the replies") {
 		require.NoError(t, reply.Err)
 		require.EqualValues(t, i+1, reply.N)

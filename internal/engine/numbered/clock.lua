@@ -24,3 +24,4 @@ local function format_int(n)
   local low = n % 1e9
   return string.format('%d%09d', (n - low) / 1e9, low)
 end
+local now_text = format_int(now)

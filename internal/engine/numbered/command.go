@@ -29,8 +29,8 @@ type command struct {
 
 // send sends ops as one command, and retries until the outcome is known or nobody needs it. Operations that
 // certainly didn't run are requeued. It returns false if the command failed and the client is closed.
-// batches are those that some of ops belong to.
-func (q *queue) send(turn *throttle.Turn, ops []*pendingOp, batches []Batch) bool {
+// unfinished is ops and the operations that have been built to follow them.
+func (q *queue) send(turn *throttle.Turn, ops, unfinished []*pendingOp) bool {
 	c := &command{queue: q, ops: q.withRecall(ops), seq: q.client.lastSeq.Add(1)}
 	c.buildCall()
 	for {
@@ -82,9 +82,9 @@ func (q *queue) send(turn *throttle.Turn, ops []*pendingOp, batches []Batch) boo
 			for _, p := range ops {
 				q.cancel(p)
 			}
-			for _, b := range batches {
-				if b.OnStuck != nil {
-					b.OnStuck(reply.Err)
+			for _, p := range unfinished {
+				if p.batch != nil && p.index == len(p.batch.replies)-1 {
+					p.batch.OnStuck(reply.Err)
 				}
 			}
 		}
@@ -160,8 +160,8 @@ func (p *pendingOp) appendTo(argv []any) []any {
 // grants reports whether replicas must acknowledge one of the results.
 func (c *command) grants(val any) bool {
 	rec, _ := parseRecord(val)
-	for i, p := range c.ops {
-		if p.Grants && i < len(rec.results) && rec.results[i].grants() {
+	for i, result := range rec.all() {
+		if i < len(c.ops) && c.ops[i].Grants && result.grants() {
 			return true
 		}
 	}
@@ -172,14 +172,14 @@ func (c *command) grants(val any) bool {
 // long the last attempt took.
 func (c *command) deliverResults(rec record, err error, roundTrip time.Duration) {
 	c.keepRecord()
-	if rec.seq != c.seq || len(rec.results) != len(c.ops) {
+	if rec.seq != c.seq || rec.len() != len(c.ops) {
 		mismatch := fmt.Errorf("%w: this client's command record belongs to a different command", errs.ErrUnavailable)
 		c.queue.finish(Reply{Err: mismatch, MaybeRan: true}, c.ops...)
 		return
 	}
 	var retry []*pendingOp
-	for i, p := range c.ops {
-		switch result := rec.results[i]; {
+	for i, result := range rec.all() {
+		switch p := c.ops[i]; {
 		case err != nil && p.Grants && result.grants() && (p.isNewHold() || !script.SparesEarlierHolds(err)):
 			c.queue.noteUnreplicated(c.seq)
 			reply := Reply{Result: result, SentAt: c.sentAt, ServerTime: rec.now, Err: err, MaybeRan: true, Unreplicated: c.seq}

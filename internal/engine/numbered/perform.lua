@@ -6,7 +6,7 @@
 --          its arguments; 'essential' if it runs even when Redis is out of memory, which counts
 --          as an argument; its name; its arguments
 --
--- Returns  {now, seq, results}: one result per operation, separated by spaces. A result
+-- Returns  'now seq results': one result per operation, separated by spaces. A result
 --          is an integer, optionally with a colon and details;
 --          'type', 'value' or that of partial, see record.lua; or 'late' or 'full' (out of
 --          memory): the operation didn't run, and no duplicate will run it. If memory
@@ -23,7 +23,7 @@ local cmd = {
     return operations[name](self, ...)
   end,
 }
-local results, at = {}, 3
+local results, at = { ARGV[1] }, 3
 while ARGV[at] do
   local last = at + 2 + ARGV[at + 1]
   local result = 'late'
@@ -45,5 +45,5 @@ while ARGV[at] do
   at = last + 1
 end
 results = table.concat(results, ' ')
-redis.call('SET', record, ARGV[1] .. ' ' .. results, 'PX', ARGV[2])
-return { now, this_command, results }
+redis.call('SET', record, results, 'PX', ARGV[2])
+return now_text .. ' ' .. results

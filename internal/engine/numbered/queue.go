@@ -42,6 +42,8 @@ type pendingOp struct {
 	reply    chan Reply    // capacity 1; gets the caller's only reply, under Client.mu
 	canceled bool          // that reply has Canceled set, or the operation belongs to a Batch and has no caller
 	queued   *list.Element // in queue.waiting; nil while it is in flight
+	batch    *builtBatch   // to which it belongs, or nil
+	index    int           // in that batch
 }
 
 // queue is a client's pending operations on one key. One goroutine sends them, and exits when there are none.
@@ -58,7 +60,7 @@ type queue struct {
 	work       throttle.Work  // of those that are new work
 	continuing int            // how many of them are not
 	undos      map[uint64]int // how many of them undo the grants of each command
-	batches    []Batch        // not built yet
+	batches    []submission   // not built yet
 	lastErr    error          // of the last attempt; only the sending goroutine writes it
 
 	// Owned by the sending goroutine, or by the sweeper while there is none.
@@ -121,11 +123,10 @@ func (q *queue) run() {
 				p.OnSend()
 			}
 		}
-		batchOps, batches := q.buildBatches(s, limit)
-		for ops = append(ops, batchOps...); len(ops) > 0; {
+		for ops = q.buildBatches(ops, s, limit); len(ops) > 0; {
 			n := fitting(ops)
 			if open {
-				open = q.send(&turn, ops[:n], batches)
+				open = q.send(&turn, ops[:n], ops)
 			} else {
 				q.finish(Reply{Err: errs.ErrClosed}, ops[:n]...)
 			}
@@ -145,6 +146,9 @@ func fitting(ops []*pendingOp) int {
 	return len(ops)
 }
 
+// usualBatch is the number of operations of most batches.
+const usualBatch = 2
+
 // next removes and returns the queued operations of the next command, and its script. They are the longest prefix
 // of the queue that shares one script and fits the limits. If there is nothing to send, next clears running and
 // returns no script.
@@ -154,9 +158,12 @@ func (q *queue) next(limit int) (ops []*pendingOp, s *script.Script) {
 	q.forgetUndoneLocked()
 	switch {
 	case len(q.batches) > 0 && (q.batchSkipped || q.waiting.Len() == 0):
-		s = q.batches[0].Target.script
+		s = q.batches[0].target.script
 	case q.waiting.Len() > 0:
 		s = q.waiting.Front().Value.(*pendingOp).Target.script
+	}
+	if s != nil {
+		ops = make([]*pendingOp, 0, min(q.waiting.Len(), limit)+usualBatch)
 	}
 	for args := 0; q.waiting.Len() > 0 && len(ops) < limit; {
 		p := q.waiting.Front().Value.(*pendingOp)
@@ -219,7 +226,9 @@ func (q *queue) finish(reply Reply, ops ...*pendingOp) {
 			p.reply <- reply
 		}
 		q.client.mu.Unlock()
-		if canceled && p.OnLateResult != nil {
+		if p.batch != nil {
+			p.batch.finish(p.index, reply)
+		} else if canceled && p.OnLateResult != nil {
 			p.OnLateResult(reply)
 		}
 	}

@@ -11,7 +11,7 @@
 -- ARGV[2]  ttl      of the record, in ms
 -- ARGV     the operations; see perform.lua
 --
--- Returns  {now, seq, results} if there is nothing to run: the server's time in ms, and
+-- Returns  'now seq results' if there is nothing to run: the server's time in ms, and
 --          the record. seq is 0 if the client doesn't know the server's time yet
 -- Writes   the expiry of KEYS[2] if it returns the record, because WAIT covers only writes
 -- Publishes  nothing
@@ -20,14 +20,14 @@
 local record, this_command = KEYS[2], ARGV[1] + 0
 
 if ARGV[3] == '0' then
-  return { now, 0, '' }
+  return now_text .. ' 0 '
 end
 local recorded = redis.call('GET', record)
 if recorded then
-  local last, results = string.match(recorded, '^(%d+) (.*)$')
+  local last = string.match(recorded, '^(%d+) ')
   if tonumber(last) >= this_command then
     redis.call('PEXPIRE', record, ARGV[2])
-    return { now, tonumber(last), results }
+    return now_text .. ' ' .. recorded
   end
 end
 -- This SET changes nothing, and shows whether Redis is out of memory. If it fails for another reason, such as the

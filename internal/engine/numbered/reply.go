@@ -1,6 +1,7 @@
 package numbered
 
 import (
+	"iter"
 	"strconv"
 	"strings"
 )
@@ -47,24 +48,33 @@ const (
 type record struct {
 	now     int64 // of the server, in ms
 	seq     uint64
-	results []Result
+	results string // separated by spaces
 }
 
 // parseRecord parses the reply of a script. ok is false if the reply is malformed.
 func parseRecord(val any) (r record, ok bool) {
-	parts, _ := val.([]any)
-	if len(parts) != 3 {
-		return r, false
+	text, _ := val.(string)
+	nowText, text, _ := strings.Cut(text, " ")
+	seqText, results, ok := strings.Cut(text, " ")
+	now, errNow := strconv.ParseInt(nowText, 10, 64)
+	seq, errSeq := strconv.ParseUint(seqText, 10, 64)
+	return record{now, seq, results}, ok && errNow == nil && errSeq == nil
+}
+
+// len returns the number of results.
+func (r record) len() int { return min(len(r.results), 1) + strings.Count(r.results, " ") }
+
+// all yields the results with their indexes.
+func (r record) all() iter.Seq2[int, Result] {
+	return func(yield func(int, Result) bool) {
+		for i, rest := 0, r.results; rest != ""; i++ {
+			var text string
+			text, rest, _ = strings.Cut(rest, " ")
+			if !yield(i, parseResult(text)) {
+				return
+			}
+		}
 	}
-	now, okNow := parts[0].(int64)
-	seq, okSeq := parts[1].(int64)
-	results, okResults := parts[2].(string)
-	r.results = make([]Result, 0, strings.Count(results, " ")+1)
-	for text := range strings.FieldsSeq(results) {
-		r.results = append(r.results, parseResult(text))
-	}
-	r.now, r.seq = now, uint64(max(seq, 0))
-	return r, okNow && okSeq && okResults
 }
 
 func parseResult(text string) Result {

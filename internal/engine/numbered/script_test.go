@@ -66,10 +66,11 @@ func (b *fixture) run(c script.Call) (number int64, results string) {
 	before := b.rdb.Time(b.t.Context()).Val().UnixMilli()
 	reply := b.runner.Once(context.Background(), c)
 	require.NoError(b.t, reply.Err)
-	parts := reply.Val.([]any)
-	require.GreaterOrEqual(b.t, parts[0], before)
-	require.LessOrEqual(b.t, parts[0], b.rdb.Time(b.t.Context()).Val().UnixMilli())
-	return parts[1].(int64), parts[2].(string)
+	rec, ok := parseRecord(reply.Val)
+	require.True(b.t, ok, reply.Val)
+	require.GreaterOrEqual(b.t, rec.now, before)
+	require.LessOrEqual(b.t, rec.now, b.rdb.Time(b.t.Context()).Val().UnixMilli())
+	return int64(rec.seq), rec.results
 }
 
 func (b *fixture) value() string { return b.rdb.Get(b.t.Context(), b.key).Val() }

@@ -53,11 +53,8 @@ func (q *queue) newWork() throttle.Work {
 		return throttle.Work{}
 	}
 	for _, b := range batches {
-		var more throttle.Work
-		if b.Work != nil {
-			more = b.Work()
-			more.Grants = more.Grants && q.client.isReplicated(b.Target)
-		}
+		more := b.Work()
+		more.Grants = more.Grants && q.client.isReplicated(b.target)
 		if !more.IsNew() {
 			return throttle.Work{}
 		}

@@ -105,21 +105,7 @@ func (s sender) GrantDeadline(deadline time.Time) time.Time {
 	return s.obj.Svc.Runner.GrantDeadline(s.obj.key, deadline, s.obj.Svc.CommandTimeout, s.LastError())
 }
 
-// Submit also makes Shutdown wait for the batch.
-func (s sender) Submit(b numbered.Batch) bool {
-	svc, onReplies := s.obj.Svc, b.OnReplies
-	b.Target = s.obj.target
-	b.OnReplies = func(replies []numbered.Reply) {
-		defer svc.Drain.EndRequest()
-		onReplies(replies)
-	}
-	svc.Drain.BeginRequest()
-	submitted := svc.Numbered.Submit(b)
-	if !submitted {
-		svc.Drain.EndRequest()
-	}
-	return submitted
-}
+func (s sender) Submit(b numbered.Batch) bool { return s.obj.Svc.Numbered.Submit(s.obj.target, b) }
 
 func (s sender) Undo(what string, op numbered.Operation, then func()) { s.obj.Undo(what, op, then) }
 

@@ -57,13 +57,14 @@ func (o *Object) mutate(ctx context.Context, op string, operation numbered.Opera
 	operation.Deadline = time.Now().Add(o.Svc.CommandTimeout)
 	waitCtx, stop := o.Svc.Runner.WithGrace(ctx)
 	defer stop()
+	onLateResult, onCancel := operation.OnLateResult, operation.OnCancel
 	reply := o.send(waitCtx, operation, func(reply numbered.Reply) {
-		if operation.OnLateResult != nil {
-			operation.OnLateResult(reply)
+		if onLateResult != nil {
+			onLateResult(reply)
 		}
-		o.warnIfRefused(operation.OnCancel, reply)
+		o.warnIfRefused(onCancel, reply)
 		// A permit with a lease can't leak, and its failure is known: Do has logged it at a limited rate, and Release has returned it.
-		if operation.OnCancel == numbered.Deliver && !o.HasLeases {
+		if onCancel == numbered.Deliver && !o.HasLeases {
 			o.logUndelivered(op, reply.Err)
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/task"
+	"github.com/holdfast-go/holdfast/internal/conn/throttle"
 	"github.com/holdfast-go/holdfast/internal/engine/numbered"
 	"github.com/holdfast-go/holdfast/internal/engine/sched"
 )
@@ -13,7 +14,7 @@ import (
 // if that is more, and for MaxCost once nothing is refused.
 const blockedCost = 16
 
-// ask is the requests of a queue in one command.
+// ask is the requests of a queue in one command. It implements numbered.Batch.
 type ask struct {
 	queue     *queue
 	attempts  []*Attempt
@@ -22,15 +23,26 @@ type ask struct {
 	undecoded int           // attempts without a result; guarded by Loop.mu
 }
 
-// build chooses the requests, and returns at most limit operations: the attempts, and one for the queue of clients.
-func (a *ask) build(limit int) []numbered.Operation {
+// Work is that of the queue. An ask is new work unless the client has a ticket, for which others would have to wait.
+func (a *ask) Work() throttle.Work {
+	q := a.queue
+	q.loop.mu.Lock()
+	defer q.loop.mu.Unlock()
+	if q.line.Len() == 0 || q.contender.IsQueued() {
+		return throttle.Work{}
+	}
+	return q.work
+}
+
+// Build chooses the requests, and returns at most limit operations: the attempts, and one for the queue of clients.
+func (a *ask) Build(limit int) []numbered.Operation {
 	a.choose(limit - 1)
 	ops := make([]numbered.Operation, len(a.attempts), len(a.attempts)+1)
 	for i, at := range a.attempts {
 		at.Count = len(at.waiters)
 		at.Follows = i > 0 && a.queue.order == Strict
 		ops[i] = at.waiters[0].Acquirer.Acquire(at)
-		ops[i].Grants = true
+		ops[i].Grants, ops[i].OnCancel = true, numbered.Resolve
 	}
 	if a.clients.Mode == "" {
 		return ops

@@ -4,6 +4,7 @@ import (
 	_ "embed"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/conn/throttle"
 	"github.com/holdfast-go/holdfast/internal/engine/numbered"
 	"github.com/holdfast-go/holdfast/internal/engine/sched"
 )
@@ -46,39 +47,61 @@ func withClients(ops []numbered.Operation, r *sched.Request) []numbered.Operatio
 	wrapped = append(wrapped, first.Args...)
 	first.Verb = "queued"
 	first.Args = wrapped
-	return append(ops, numbered.Operation{Verb: "settle", Args: args})
+	return append(ops, numbered.Operation{Verb: "settle", Args: args, OnCancel: numbered.Resolve})
 }
 
 // followUp checks on the offers that the operation settle has made, and returns its status.
 func (l *Loop) followUp(sender Sender, name sched.Name, reply numbered.Reply) sched.Status {
 	status := sched.ParseStatus(reply.Detail)
 	if status != (sched.Status{}) {
-		l.Scheduler.FollowUp(name.Queue(), status, func() {
-			l.settle(sender, name, func() sched.Request { return l.Scheduler.Request(name, sched.Offer) })
-		})
+		l.Scheduler.FollowUp(name.Queue(), status, func() { l.settle(sender, name, (*settlement).offer) })
 	}
 	return status
 }
 
-// settle sends the operation settle by itself, with the request that build returns, unless that is zero. build runs
+// settle sends the operation settle by itself, with the request that buildLocked returns, unless that is zero. That runs
 // with the mutex held. After an error, the polls of the waiters move the queue on.
-func (l *Loop) settle(sender Sender, name sched.Name, buildLocked func() sched.Request) {
-	sender.Submit(numbered.Batch{
-		BestEffort: true,
-		Build: func(int) []numbered.Operation {
-			l.mu.Lock()
-			defer l.mu.Unlock()
-			if r := buildLocked(); r.Mode != "" {
-				return []numbered.Operation{{Verb: "settle", Args: r.Append()}}
-			}
-			return nil
-		},
-		OnReplies: func(replies []numbered.Reply) {
-			for _, reply := range replies {
-				l.followUp(sender, name, reply)
-			}
-		},
-	})
+func (l *Loop) settle(sender Sender, name sched.Name, buildLocked func(*settlement) sched.Request) {
+	l.submit(sender, &settlement{l, sender, name, buildLocked})
+}
+
+// settlement is the numbered.Batch of Loop.settle.
+type settlement struct {
+	loop        *Loop
+	sender      Sender
+	name        sched.Name
+	buildLocked func(*settlement) sched.Request
+}
+
+func (*settlement) Work() throttle.Work { return throttle.Work{} }
+func (*settlement) OnStuck(error)       {}
+
+func (s *settlement) Build(int) []numbered.Operation {
+	s.loop.mu.Lock()
+	defer s.loop.mu.Unlock()
+	if r := s.buildLocked(s); r.Mode != "" {
+		return []numbered.Operation{{Verb: "settle", Args: r.Append()}}
+	}
+	return nil
+}
+
+func (s *settlement) OnReplies(replies []numbered.Reply) {
+	defer s.loop.Drain.EndRequest()
+	for _, reply := range replies {
+		s.loop.followUp(s.sender, s.name, reply)
+	}
+}
+
+// offer returns the request that offers what is free.
+func (s *settlement) offer() sched.Request { return s.loop.Scheduler.Request(s.name, sched.Offer) }
+
+// dueOfferLocked is offer, unless an ask has made that offer since the release.
+func (s *settlement) dueOfferLocked() sched.Request {
+	if !s.loop.offers[s.name.Queue()] {
+		return sched.Request{}
+	}
+	delete(s.loop.offers, s.name.Queue())
+	return s.offer()
 }
 
 // Releasing makes the command that is being built pass on the permits that it releases: to the queues of key, whose
@@ -100,19 +123,13 @@ func (l *Loop) Releasing(key string, sender Sender, name sched.Name) {
 		l.offers = make(map[sched.Queue]bool)
 	}
 	l.offers[name.Queue()] = true
-	l.settle(sender, name, func() sched.Request {
-		if !l.offers[name.Queue()] {
-			return sched.Request{}
-		}
-		delete(l.offers, name.Queue())
-		return l.Scheduler.Request(name, sched.Offer)
-	})
+	l.settle(sender, name, (*settlement).dueOfferLocked)
 }
 
 // leaveLocked removes the ticket of a queue that has become empty, unless a new queue has taken it over by then.
 func (q *queue) leaveLocked() {
 	r := q.contender.Leave(q.name)
-	q.loop.settle(q.sender, q.name, func() sched.Request {
+	q.loop.settle(q.sender, q.name, func(*settlement) sched.Request {
 		if next := q.loop.findQueueLocked(q.key, q.variant); next != nil && next.line.Len() > next.singleAttempts {
 			return sched.Request{}
 		}

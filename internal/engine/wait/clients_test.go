@@ -9,6 +9,19 @@ import (
 	"github.com/holdfast-go/holdfast/internal/engine/numbered"
 )
 
+// delay is an empty batch that holds up those behind it.
+type delay struct {
+	numbered.Batch
+	proceed <-chan struct{}
+}
+
+func (d delay) Build(int) []numbered.Operation {
+	<-d.proceed
+	return nil
+}
+
+func (delay) OnReplies([]numbered.Reply) {}
+
 func TestSingleAttemptDoesNotTakeOverATicket(t *testing.T) {
 	inBubble(t, FirstFit, func(t *testing.T, s *stock) {
 		s.status, s.unconfirmed = "1,0,0,0", true
@@ -17,10 +30,7 @@ func TestSingleAttemptDoesNotTakeOverATicket(t *testing.T) {
 		settle()
 
 		proceed := make(chan struct{}) // delays the leave until the next call has joined
-		s.Submit(numbered.Batch{
-			Build:     func(int) []numbered.Operation { <-proceed; return nil },
-			OnReplies: func([]numbered.Reply) {},
-		})
+		s.Submit(delay{proceed: proceed})
 		cancel()
 		settle()
 		try := s.request(1)

@@ -138,22 +138,18 @@ func (q *queue) advanceLocked() {
 		return
 	}
 	if q.due || (q.last.err == nil && q.mayFitLocked()) {
-		a := &ask{queue: q}
 		q.state = submitted
 		q.submittedAt = time.Now()
-		// Submit fails only after drain.State.Closed has ended all waits.
-		q.sender.Submit(numbered.Batch{Work: q.newWork, Build: a.build, OnReplies: a.decode, OnStuck: q.failAll})
+		q.loop.submit(q.sender, &ask{queue: q})
 	}
 }
 
-// newWork implements numbered.Batch.Work. An ask is new work unless the client has a ticket, for which others would have to wait.
-func (q *queue) newWork() throttle.Work {
-	q.loop.mu.Lock()
-	defer q.loop.mu.Unlock()
-	if q.line.Len() == 0 || q.contender.IsQueued() {
-		return throttle.Work{}
+// submit submits a batch, and makes Shutdown wait for it. Its OnReplies must call Drain.EndRequest.
+func (l *Loop) submit(sender Sender, b numbered.Batch) {
+	l.Drain.BeginRequest()
+	if !sender.Submit(b) { // drain.State.Closed has ended all waits
+		l.Drain.EndRequest()
 	}
-	return q.work
 }
 
 // mayFitLocked reports whether there is a waiter that can be served although the last ask was refused, or that no

@@ -62,9 +62,10 @@ func (v *verdict) busyError(w *waiter) error {
 	return out.busyError(w.Name, w.Wanted)
 }
 
-// decode interprets the replies. The last result to arrive finishes the ask.
-func (a *ask) decode(replies []numbered.Reply) {
+// OnReplies interprets the replies. The last result to arrive finishes the ask.
+func (a *ask) OnReplies(replies []numbered.Reply) {
 	q := a.queue
+	defer q.loop.Drain.EndRequest()
 	n := len(a.attempts)
 	if n == 0 {
 		q.skip()
@@ -253,8 +254,9 @@ func (q *queue) failEarlyLocked(now time.Time) {
 	}
 }
 
-// failAll ends all waits, because the command in flight may never get a reply.
-func (q *queue) failAll(err error) {
+// OnStuck ends all waits of the queue, because the command in flight may never get a reply.
+func (a *ask) OnStuck(err error) {
+	q := a.queue
 	q.loop.mu.Lock()
 	defer q.loop.mu.Unlock()
 	for w := q.line.Any(); w != nil; w = q.line.Any() {

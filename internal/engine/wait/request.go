@@ -62,7 +62,7 @@ func (r *Request) isSingleAttempt() bool { return !r.Blocking && r.Wait <= 0 }
 
 // Sender sends the commands of a queue.
 type Sender interface {
-	// Submit is numbered.Client.Submit. It sets the batch's Target.
+	// Submit is numbered.Client.Submit.
 	Submit(numbered.Batch) bool
 	// WorkChanged is numbered.Client.WorkChanged.
 	WorkChanged()

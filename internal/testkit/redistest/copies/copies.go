@@ -4,7 +4,10 @@ package copies
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
@@ -61,9 +64,9 @@ func (b *Bench) once(c script.Call) string {
 	if reply.Err != nil {
 		b.tb.Fatal(reply.Err)
 	}
-	parts, _ := reply.Val.([]any)
-	if len(parts) != 3 || parts[1] != int64(len(b.sent)) {
+	parts := strings.SplitN(fmt.Sprint(reply.Val), " ", 3)
+	if len(parts) != 3 || parts[1] != strconv.Itoa(len(b.sent)) {
 		b.tb.Fatalf("command %d was answered %v", len(b.sent), reply.Val)
 	}
-	return parts[2].(string)
+	return parts[2]
 }
