@@ -3,6 +3,8 @@ package transport
 import (
 	"cmp"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/conn/script"
 )
 
 const (
@@ -11,6 +13,9 @@ const (
 	maxUnspaced, maxUnspacedWithTLS = 4, 2
 	// maxBatches is how many batches of a class are spread over a round trip.
 	maxBatches = 8
+	// Within a round trip of nearLink, a busy client waits for processors and not for the link, and many small batches would take
+	// a fifth of its CPU time. So as few batches leave without a gap as with TLS, and the others are at least nearGap apart.
+	nearLink, nearGap = 500 * time.Microsecond, 250 * time.Microsecond
 	// firstRoundTrip is assumed until a batch has returned.
 	firstRoundTrip = 8 * time.Millisecond
 	// While maxBatches are in flight, the gap between further batches is half of the server's silence, within these
@@ -25,13 +30,14 @@ type gapState struct {
 	silence  time.Duration // of the server
 	isFull   bool          // it can take no further commands, and needn't be spaced for another reason
 	hasTLS   bool
+	isNear   bool // see nearLink
 	isClosed bool // the client is
 }
 
 // gap returns how long after the previous batch of its class a batch may leave.
 func (p gapState) gap() time.Duration {
 	switch {
-	case p.spaced < maxUnspacedWithTLS, p.spaced < maxUnspaced && !p.hasTLS, p.isFull && p.spaced < maxConns, p.isClosed:
+	case p.spaced < maxUnspacedWithTLS, p.spaced < maxUnspaced && !p.hasTLS && !p.isNear, p.isFull && p.spaced < maxConns, p.isClosed:
 		return 0
 	case p.spaced < maxBatches:
 		return p.spacing
@@ -43,13 +49,29 @@ func (p gapState) gap() time.Duration {
 func (s *server) nextBatchAtLocked(now time.Time, id class, isFull bool) time.Time {
 	c := &s.batches.byClass[id]
 	return c.sentAt.Add(gapState{
-		spaced: c.spaced, spacing: s.spacingLocked(id), silence: s.conns.silence(now), isFull: isFull, hasTLS: s.conns.hasTLS, isClosed: s.isClosed(),
+		spaced: c.spaced, spacing: s.spacingLocked(id), silence: s.conns.silence(now),
+		isFull: isFull, hasTLS: s.conns.hasTLS, isNear: c.isNear(), isClosed: s.isClosed(),
 	}.gap())
 }
 
 // slots returns how many batches of a class are spread over a round trip.
 func (s *server) slots() int { return min(maxBatches, s.conns.total) }
 
-func (s *server) spacingLocked(c class) time.Duration {
-	return cmp.Or(s.batches.byClass[c].roundTrip, firstRoundTrip) / time.Duration(s.slots())
+func (s *server) spacingLocked(id class) time.Duration {
+	c := &s.batches.byClass[id]
+	spacing := cmp.Or(c.roundTrip, firstRoundTrip) / time.Duration(s.slots())
+	if c.isNear() {
+		return max(spacing, nearGap)
+	}
+	return spacing
 }
+
+// recordRoundTrip records how long a batch has taken. Other batches may have delayed it, unless it was alone.
+func (c *classState) recordRoundTrip(took time.Duration, wasAlone bool) {
+	c.latestRoundTrip, c.roundTrip = took, script.NextRoundTrip(c.roundTrip, took)
+	if wasAlone || c.distance == 0 || took < c.distance {
+		c.distance = script.NextRoundTrip(c.distance, took)
+	}
+}
+
+func (c *classState) isNear() bool { return c.distance > 0 && c.distance < nearLink }

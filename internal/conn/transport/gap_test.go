@@ -17,6 +17,8 @@ func TestGapBeforeABatch(t *testing.T) {
 		"more are spread":                 {gapState{spaced: 4, spacing: ms}, ms},
 		"few with TLS":                    {gapState{spaced: 1, spacing: ms, hasTLS: true}, 0},
 		"more with TLS":                   {gapState{spaced: 2, spacing: ms, hasTLS: true}, ms},
+		"few nearby":                      {gapState{spaced: 1, spacing: ms, isNear: true}, 0},
+		"more nearby":                     {gapState{spaced: 2, spacing: ms, isNear: true}, ms},
 		"the last of a round trip":        {gapState{spaced: 7, spacing: ms, silence: time.Second}, ms},
 		"the replies are overdue":         {gapState{spaced: 8, spacing: ms, silence: 10 * ms}, 20 * ms},
 		"the server stalls":               {gapState{spaced: 8, spacing: ms, silence: 100 * ms}, 50 * ms},
@@ -28,4 +30,21 @@ func TestGapBeforeABatch(t *testing.T) {
 	} {
 		assert.Equal(t, c.want, c.state.gap(), name)
 	}
+}
+
+func TestServerIsNearWhileItsUnloadedRoundTripIsShort(t *testing.T) {
+	const near, far = nearLink / 5, 4 * nearLink
+	var c classState
+	assert.False(t, c.isNear(), "before any reply")
+	c.recordRoundTrip(10*far, true) // it includes connecting
+	c.recordRoundTrip(near, false)
+	assert.True(t, c.isNear(), "one prompt reply proves it")
+	for range 100 {
+		c.recordRoundTrip(far, false)
+	}
+	c.recordRoundTrip(10*far, true)
+	assert.True(t, c.isNear(), "neither load nor one slow reply is distance")
+	c.recordRoundTrip(far, true)
+	c.recordRoundTrip(far, true)
+	assert.False(t, c.isNear(), "the server has moved away")
 }

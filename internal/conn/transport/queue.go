@@ -36,7 +36,8 @@ type classState struct {
 	callers         int           // of the batches in flight
 	roundTrip       time.Duration // an estimate, which rises slowly
 	latestRoundTrip time.Duration
-	silentSince     time.Time // the last reply that counts for the class or, if that is later, when inFlight rose above 0
+	distance        time.Duration // an estimate of the round trip without load
+	silentSince     time.Time     // the last reply that counts for the class or, if that is later, when inFlight rose above 0
 }
 
 func (b *batches) inFlight() (n int) {
@@ -247,8 +248,7 @@ func (s *server) finish(b *batch) {
 		s.checkSentinelLocked(now, err)
 	}
 	if err == nil && !b.isAside {
-		c.latestRoundTrip = now.Sub(b.sentAt)
-		c.roundTrip = script.NextRoundTrip(c.roundTrip, c.latestRoundTrip)
+		c.recordRoundTrip(now.Sub(b.sentAt), s.batches.inFlight()+s.batches.waiting()+len(b.followers) == 0)
 		s.conns.handshakes.replied(now, c, s.batches.inFlight()+s.batches.waiting() == 0)
 		s.settleAfterStallLocked(now, c.latestRoundTrip)
 		s.repliedLocked(now, b)
