@@ -4,6 +4,7 @@
 #   scripts/bench.sh [part]
 #
 #   client     how the client's cost grows, and what a free lock costs (the default); BENCHTIME as for go test (1x)
+#   calls      every primitive and pattern, free and in use, also with a replica and TLS (3 minutes); RUN=single/Do, BENCHTIME (300ms)
 #   peers      beside other libraries, on loopback (6 minutes); ROUNDS (9)
 #   load       latency and served rate through a link of 2 ms (5 minutes); WINDOW=5s, PROFILE=folder
 #   replay     one schedule of requests with holdfast and with Redisson, also with a replica (7 minutes); WINDOW=20s; needs a JDK and Maven
@@ -37,7 +38,8 @@ compare() {
 }
 
 case ${1:-client} in
-  client) benchmark ./test/bench ;;
+  client) benchmark ./test/bench -skip '^BenchmarkCalls$' ;;
+  calls) RUN="^BenchmarkCalls\$/${RUN:-}" BENCHTIME=${BENCHTIME:-300ms} benchmark ./test/bench ;;
   peers) compare -rounds "${ROUNDS:-9}" ;;
   load | replay | fleet | cost) compare "-$1" ;;
   decay) go test -tags verify -count=1 -timeout 60m -v -run '^TestDecay' ./integration/simulation/liveness ;;
@@ -45,7 +47,7 @@ case ${1:-client} in
   redisson) benchmark ./integration/redisson ;;
   trials) benchmark ./integration/failovers -tags verify ;;
   *)
-    echo "no part is called '$1'. The parts are: client peers load replay fleet cost decay compile redisson trials" >&2
+    echo "no part is called '$1'. The parts are: client calls peers load replay fleet cost decay compile redisson trials" >&2
     exit 2
     ;;
 esac

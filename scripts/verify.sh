@@ -19,7 +19,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 parts=(lint test failovers topologies integration redisson compat install platforms newest examples
-  histories race liveness load compare faults outages replicas incidents containers chaos soak stack bench)
+  histories race liveness load compare faults outages replicas incidents containers chaos soak allocations stack bench)
 named_parts=(envoy) # these need a program that no script installs, so they run only if they are named
 
 part_lint() { step "lint" scripts/lint.sh; }
@@ -163,6 +163,8 @@ long_soak() {
   step "soak" go run -race=false ./integration/soak -duration "${SOAK:-10m}" -svg docs/soak.svg
   step "names" go test -race=false -count=1 -timeout 0 ./integration/soak -run '^TestNamesLeave' -names "${NAMES:-1000000}"
 }
+
+part_allocations() { step "allocations" "${simulate[@]}" -v -run Allocations ./test/bench; }
 
 part_stack() { step "stack" go test -race=false -count=1 -v -tags verify -run SendersStack ./test/bench; }
 

@@ -35,9 +35,7 @@ var costContestants = []contestant{
 	{Name: "write lock", open: openLocker(func(c *holdfast.Client, name string) rlock.Locker { return c.RWLock(name).Write() })},
 	{Name: "read lock", open: openLocker(func(c *holdfast.Client, name string) rlock.Locker { return c.RWLock(name).Read() })},
 	{Name: "fair lock", open: openLocker(func(c *holdfast.Client, name string) rlock.Locker { return c.FairLock(name) })},
-	{Name: "`WithLimit(3).Do`", open: openWith(func(ctx context.Context, c *holdfast.Client, name string) error {
-		return c.ExpirableSemaphore(name).WithLimit(3).Do(ctx, func(context.Context) error { return nil })
-	})},
+	{Name: "`WithLimit(3).Do`", open: openWith(doWithPermit)},
 	{Name: "redis_rate's `Allow`", open: openRedisRate},
 	{Name: "a quota's `Allow`", open: openQuota},
 	{Name: "redis_rate's `Allow`, a name in use", open: onOneName(openRedisRate)},
@@ -50,8 +48,6 @@ var costContestants = []contestant{
 		return err
 	}))},
 }
-
-type opener = func(addr string) (lockFunc, io.Closer, error)
 
 // onOneName makes all calls of a contestant use the same name.
 func onOneName(open opener) opener {
@@ -74,13 +70,8 @@ func openLocker(locker func(*holdfast.Client, string) rlock.Locker) opener {
 }
 
 func openWith(use func(context.Context, *holdfast.Client, string) error) opener {
-	return func(addr string) (lockFunc, io.Closer, error) {
-		// The long timeout keeps the later deletion of a semaphore's records out of every run, however slow.
-		client, err := holdfast.Open("redis://"+addr, holdfast.WithCommandTimeout(time.Minute))
-		return func(ctx context.Context, name string) (func(context.Context) error, error) {
-			return nil, use(ctx, client, name)
-		}, client, err
-	}
+	// The long timeout keeps the later deletion of a semaphore's records out of every run, however slow.
+	return openUse(use, holdfast.WithCommandTimeout(time.Minute))
 }
 
 // cost is what one call costs.

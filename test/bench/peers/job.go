@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"syscall"
 	"time"
 
@@ -34,9 +35,13 @@ func (j job) do() (figures, error) {
 	}
 	w := workloads[j.Workload]
 	c := w.contestants()[j.Contestant]
+	open := c.open
+	if w.isFree && c.openWhole != nil {
+		open = c.openWhole
+	}
 	locks := make([]lockFunc, w.clients)
 	for i := range locks {
-		lock, client, err := c.open(j.Addr)
+		lock, client, err := open(j.Addr)
 		if err != nil {
 			return nil, err
 		}
@@ -53,6 +58,7 @@ func (j job) do() (figures, error) {
 	if err != nil {
 		return nil, err
 	}
+	addAllocations(before)
 	f, err := profiled(j.Profile, func() (figures, error) { return w.run(ctx, w, locks, "peers", j.Time) })
 	if err != nil {
 		return nil, err
@@ -64,6 +70,7 @@ func (j job) do() (figures, error) {
 	if err != nil {
 		return nil, err
 	}
+	addAllocations(after)
 	for what := range after {
 		f[what] = (after[what] - before[what]) / f[acquisitions]
 	}
@@ -85,6 +92,13 @@ func cpuUsed(ctx context.Context, servers ...*redis.Client) (figures, error) {
 	var own syscall.Rusage
 	err := syscall.Getrusage(syscall.RUSAGE_SELF, &own)
 	return figures{clientCPU: float64(own.Utime.Nano()+own.Stime.Nano()) / 1e3, redisCPU: seconds * 1e6}, err
+}
+
+// addAllocations adds what this process has allocated so far.
+func addAllocations(f figures) {
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	f[allocations], f[allocated] = float64(stats.Mallocs), float64(stats.TotalAlloc)
 }
 
 // commandsSent returns how many commands clients have sent: scripts, subscriptions and the named command. The

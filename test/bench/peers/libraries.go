@@ -27,7 +27,37 @@ type contestant struct {
 	Module   string
 	Settings string // in Markdown
 	sends    string // a command that it sends besides scripts and subscriptions
-	open     func(addr string) (lockFunc, io.Closer, error)
+	open     opener
+	// openWhole, unless it is nil, is for a library that has a shorter way to lock and unlock with one context. Its lockFunc does both.
+	openWhole opener
+}
+
+type opener = func(addr string) (lockFunc, io.Closer, error)
+
+// permitDuel compares a permit with the simplest lock, because no other library has permits.
+var permitDuel = duel{"A permit of `WithLimit(3)`, beside a lock", []contestant{
+	{Name: "holdfast", open: openUse(doWithPermit)},
+	{Name: "redislock", open: openRedislock(time.Second)},
+}}
+
+// openUse returns an opener whose lockFunc calls use, and so has done it all.
+func openUse(use func(context.Context, *holdfast.Client, string) error, opts ...holdfast.Option) opener {
+	return func(addr string) (lockFunc, io.Closer, error) {
+		client, err := holdfast.Open("redis://"+addr, opts...)
+		return func(ctx context.Context, name string) (func(context.Context) error, error) {
+			return nil, use(ctx, client, name)
+		}, client, err
+	}
+}
+
+func nothing(context.Context) error { return nil }
+
+func doWithLock(ctx context.Context, c *holdfast.Client, name string) error {
+	return c.Lock(name).Do(ctx, nothing)
+}
+
+func doWithPermit(ctx context.Context, c *holdfast.Client, name string) error {
+	return c.ExpirableSemaphore(name).WithLimit(3).Do(ctx, nothing)
 }
 
 const lease = 30 * time.Second // where there is no default
@@ -35,10 +65,11 @@ const lease = 30 * time.Second // where there is no default
 // contestants are in page order: holdfast first, and the hand-written loop last.
 var contestants = []contestant{
 	{
-		Name:     "holdfast",
-		Module:   "github.com/holdfast-go/holdfast",
-		Settings: "`holdfast.Open(url)` with defaults: waiters are notified; the lease of 30 s is renewed",
-		open:     openHoldfast,
+		Name:      "holdfast",
+		Module:    "github.com/holdfast-go/holdfast",
+		Settings:  "`holdfast.Open(url)` with defaults: waiters are notified; the lease of 30 s is renewed",
+		open:      openHoldfast,
+		openWhole: openUse(doWithLock),
 	},
 	{
 		Name:     "redsync",
@@ -67,10 +98,11 @@ var contestants = []contestant{
 		open:     openRedislock(5 * time.Millisecond),
 	},
 	{
-		Name:     "rueidislock",
-		Module:   "github.com/redis/rueidis",
-		Settings: "`KeyMajority: 1` and `NoLoopTracking`, as it advises for one server, and 1 s for a reply (`TryNextAfter`): waiters are notified; the lease of 5 s is renewed",
-		open:     openRueidislock,
+		Name:      "rueidislock",
+		Module:    "github.com/redis/rueidis",
+		Settings:  "`KeyMajority: 1` and `NoLoopTracking`, as it advises for one server, and 1 s for a reply (`TryNextAfter`): waiters are notified; the lease of 5 s is renewed",
+		open:      openRueidislock,
+		openWhole: openWholeRueidislock,
 	},
 	{
 		Name:     "bare loop",
@@ -133,11 +165,26 @@ func redislockLock(rdb redis.UniversalClient, pause time.Duration) lockFunc {
 	}
 }
 
-func openRueidislock(addr string) (lockFunc, io.Closer, error) {
-	locker, err := rueidislock.NewLocker(rueidislock.LockerOption{
+func newRueidisLocker(addr string) (rueidislock.Locker, error) {
+	return rueidislock.NewLocker(rueidislock.LockerOption{
 		ClientOption: rueidis.ClientOption{InitAddress: []string{addr}},
 		KeyMajority:  1, NoLoopTracking: true, TryNextAfter: time.Second,
 	})
+}
+
+func openWholeRueidislock(addr string) (lockFunc, io.Closer, error) {
+	locker, err := newRueidisLocker(addr)
+	return func(ctx context.Context, name string) (func(context.Context) error, error) {
+		_, release, err := locker.WithContext(ctx, name)
+		if err == nil {
+			release()
+		}
+		return nil, err
+	}, rueidisCloser{locker}, err
+}
+
+func openRueidislock(addr string) (lockFunc, io.Closer, error) {
+	locker, err := newRueidisLocker(addr)
 	return func(ctx context.Context, name string) (func(context.Context) error, error) {
 		// This library releases a lock when the call's context is done. Here the context must only end the wait.
 		waiting, cancel := context.WithCancel(context.WithoutCancel(ctx))

@@ -2,7 +2,7 @@
 //
 //	go run ./test/bench/peers -out docs               writes benchmarks.md and benchmarks.svg
 //	go run ./test/bench/peers -rounds 1 -time 200ms   prints the page, for a quick check
-//	go run ./test/bench/peers -run 'Allow|64 locks/rueidis'   prints those figures, with their CPU time
+//	go run ./test/bench/peers -run 'Allow|free locks/rueidis'   prints those figures, with their CPU time
 //	go run ./test/bench/peers -load -out docs         writes the page's sections on new names and on load, and benchmarks-load.svg
 //	go run ./test/bench/peers -load -run names/2ms -profile prof   prints those rows, and writes their CPU profiles
 //	go run ./test/bench/peers -replay -out docs       writes the page's section on Redisson; needs a JDK and Maven
@@ -117,9 +117,9 @@ func compare(ctx context.Context, rounds int, t time.Duration, out string) error
 	if err != nil {
 		return err
 	}
-	rows, quotaRows := all.rows()
+	rows, duels := all.rows()
 	text, err := page{
-		Rows: rows, Contestants: contestants, QuotaRows: quotaRows, QuotaContestants: quotaContestants,
+		Rows: rows, Contestants: contestants, Duels: duels, QuotaContestants: quotaContestants,
 		Server: server, Rounds: rounds, Time: t,
 	}.markdown()
 	if err != nil {
@@ -148,7 +148,7 @@ func compareSelected(ctx context.Context, out io.Writer, pattern, profiles strin
 		return err
 	}
 	if len(all) == 0 {
-		return fmt.Errorf("%q selects nothing; match a workload and a library, as in %q", pattern, "64 locks/holdfast")
+		return fmt.Errorf("%q selects nothing; match a workload and a library, as in %q", pattern, "free locks/holdfast")
 	}
 	var text []byte
 	for w, load := range workloads {
@@ -157,7 +157,7 @@ func compareSelected(ctx context.Context, out io.Writer, pattern, profiles strin
 				continue
 			}
 			text = fmt.Appendf(text, "%s/%s\n", load.title, contestant.Name)
-			for _, what := range slices.Concat(load.shows, []string{clientCPU, redisCPU}) {
+			for _, what := range append(slices.DeleteFunc(slices.Clone(load.shows), isCPU), clientCPU, redisCPU) {
 				text = fmt.Appendf(text, "%26s  %s\n", all.series(pair{w, c}, what), what)
 			}
 		}
@@ -165,6 +165,8 @@ func compareSelected(ctx context.Context, out io.Writer, pattern, profiles strin
 	_, err = out.Write(text)
 	return err
 }
+
+func isCPU(what string) bool { return what == clientCPU || what == redisCPU }
 
 // pair is the indexes of a workload and of one of its contestants.
 type pair struct{ workload, contestant int }
@@ -203,20 +205,22 @@ func (all measurements) series(p pair, what string) (values series) {
 	return values
 }
 
-// rows returns the rows of the page's two tables.
-func (all measurements) rows() (locks, quotas []row) {
+// rows returns the rows of the page's first table, and its other tables.
+func (all measurements) rows() (locks []row, duels []duelTable) {
 	for w, load := range workloads {
+		var rows []row
 		for _, what := range load.shows {
 			r := row{Work: load.title, Figure: what}
 			for c := range load.contestants() {
 				r.Cells = append(r.Cells, all.series(pair{w, c}, what))
 			}
-			if load.isQuota {
-				quotas = append(quotas, r)
-			} else {
-				locks = append(locks, r)
-			}
+			rows = append(rows, r)
+		}
+		if load.duel != nil {
+			duels = append(duels, duelTable{*load.duel, rows})
+		} else {
+			locks = append(locks, rows...)
 		}
 	}
-	return locks, quotas
+	return locks, duels
 }

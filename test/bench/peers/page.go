@@ -26,12 +26,21 @@ var pageText string
 type page struct {
 	Rows             []row
 	Contestants      []contestant
-	QuotaRows        []row
+	Duels            []duelTable
 	QuotaContestants []contestant
 	Server           string
 	Rounds           int
 	Time             time.Duration
 }
+
+// duelTable is the results of a duel.
+type duelTable struct {
+	duel
+	Rows []row
+}
+
+// Ahead is row.Ahead for one of its rows.
+func (t duelTable) Ahead(r row) string { return r.verdict(1, t.Contestants[1].Name) }
 
 func (p page) markdown() ([]byte, error) { return render(pageText, p) }
 
@@ -125,9 +134,6 @@ func (r row) Ahead() string {
 	}
 	return r.verdict(rival, contestants[rival].Name)
 }
-
-// QuotaAhead is Ahead for a row of quotaContestants.
-func (r row) QuotaAhead() string { return r.verdict(1, quotaContestants[1].Name) }
 
 // verdict names holdfast or its rival if their spreads are apart, and the factor shows in one decimal.
 func (r row) verdict(rival int, name string) string {

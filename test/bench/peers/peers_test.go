@@ -26,11 +26,12 @@ func TestMain(m *testing.M) {
 
 // holdfast runs every workload, and each other library runs one.
 func TestEveryLibraryWorks(t *testing.T) {
+	lockWorkloads := slices.IndexFunc(workloads, func(w workload) bool { return w.duel != nil })
 	for c, contestant := range contestants {
 		t.Run(contestant.Name, func(t *testing.T) { // one by one: some keep a processor busy
 			addr := redistest.Start(t).Addr()
 			for w, load := range workloads {
-				if load.isQuota || c > 0 && w != c%(len(workloads)-1) {
+				if c > 0 && w != c%lockWorkloads || load.duel == &quotaDuel {
 					continue
 				}
 				f, err := job{Workload: w, Contestant: c, Addr: addr, Time: 300 * time.Millisecond}.run(t.Context())
@@ -82,7 +83,7 @@ func TestLeadMustExceedTheSpread(t *testing.T) {
 		"none":                {ours, {90, 95, 98, 100, 110, 126, 500}},
 		"too few rounds":      {{130}, {10}},
 	} {
-		require.Equal(t, want, row{Figure: rate, Cells: cells}.QuotaAhead())
+		require.Equal(t, want, duelTable{duel: quotaDuel}.Ahead(row{Figure: rate, Cells: cells}))
 	}
 	unsteady := series{1, 2, 3, 4, 5, 130, 130}
 	require.Equal(t, "none", row{Figure: rate, Cells: []series{ours, steady(100)[0], unsteady, ours}}.Ahead())
@@ -95,8 +96,8 @@ func TestPageNamesTheFastestLibrary(t *testing.T) {
 		{"c", delay, steady(0.333, 95, 4, 50, 4.5, 9, 0.1)},
 		{"d", delay, steady(1.04, 95, 4, 50, 1, 9, 0.1)},
 	}
-	quotas := []row{{"e", rate, steady(300, 200)}}
-	text, err := page{Rows: rows, Contestants: contestants, QuotaRows: quotas, QuotaContestants: quotaContestants}.markdown()
+	duels := []duelTable{{quotaDuel, []row{{"e", rate, steady(300, 200)}}}}
+	text, err := page{Rows: rows, Contestants: contestants, Duels: duels, QuotaContestants: quotaContestants}.markdown()
 	require.NoError(t, err)
 	for _, line := range []string{
 		"| a | " + rate + " | 5,000 | 6,170 | 1 | 1 | 1 | 1 | 100,000 | redsync: 1.2 times |\n",

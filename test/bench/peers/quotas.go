@@ -22,6 +22,8 @@ const (
 	perHour = 2000
 )
 
+var quotaDuel = duel{"A rate limit for each customer, with every call within its limit", quotaContestants}
+
 // quotaContestants are the rate limiters. Their lockFunc is one call of Allow, and returns no unlock function.
 var quotaContestants = []contestant{
 	{

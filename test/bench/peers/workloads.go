@@ -24,6 +24,8 @@ const (
 	delay        = "release to next holder, ms"
 	clientCPU    = "client CPU per acquisition, µs"
 	redisCPU     = "Redis CPU per acquisition, µs"
+	allocations  = "allocations per acquisition"
+	allocated    = "bytes allocated per acquisition"
 	acquisitions = "acquisitions" // not shown
 )
 
@@ -32,24 +34,33 @@ type workload struct {
 	title      string
 	clients    int // each has connections of its own, as if it were a process
 	goroutines int // of each client
-	ownNames   bool
 	held       time.Duration
 	run        func(ctx context.Context, w workload, locks []lockFunc, name string, t time.Duration) (figures, error)
 	shows      []string
-	isQuota    bool // quotaContestants run it, and it has a table of its own
+	isFree     bool  // no caller waits, so the contestants use openWhole
+	duel       *duel // nil if all lock libraries run it
+}
+
+// duel is holdfast and one rival, with a table of their own.
+type duel struct {
+	Title       string
+	Contestants []contestant
 }
 
 func (w workload) contestants() []contestant {
-	if w.isQuota {
-		return quotaContestants
+	if w.duel != nil {
+		return w.duel.Contestants
 	}
 	return contestants
 }
 
 // workloads are in the order of the page.
 var workloads = []workload{
-	{title: "one goroutine, free lock", clients: 1, goroutines: 1, run: compete, shows: []string{rate}},
-	{title: "64 goroutines, 64 locks", clients: 1, goroutines: 64, ownNames: true, run: compete, shows: []string{rate}},
+	{title: "one goroutine, free locks", clients: 1, goroutines: 1, isFree: true, run: useNewNames, shows: []string{rate}},
+	{
+		title: "64 goroutines, free locks", isFree: true,
+		clients: 1, goroutines: 64, run: useNewNames, shows: []string{rate, clientCPU, allocations, allocated},
+	},
 	{title: "64 goroutines, one lock", clients: 1, goroutines: 64, run: compete, shows: []string{rate, commands}},
 	{
 		title:   "4 clients with 16 goroutines each, one lock, held for 1 ms",
@@ -57,7 +68,11 @@ var workloads = []workload{
 	},
 	{title: "hand-over to a client that waits", clients: 2, run: handOver, shows: []string{delay}},
 	{
-		title: "Allow over 10,000 names in use, 64 goroutines", isQuota: true,
+		title: "64 goroutines, free permits", isFree: true, duel: &permitDuel,
+		clients: 1, goroutines: 64, run: useNewNames, shows: []string{rate, allocations, redisCPU},
+	},
+	{
+		title: "Allow over 10,000 names in use, 64 goroutines", duel: &quotaDuel,
 		clients: 1, goroutines: 64, run: allowMany, shows: []string{rate, commands},
 	},
 }
@@ -65,21 +80,44 @@ var workloads = []workload{
 // errTogether reports a violation of mutual exclusion.
 var errTogether = errors.New("two held the lock at once")
 
+// useNewNames has all goroutines lock and unlock as often as they can, each time with a new name and a new deadline.
+func useNewNames(ctx context.Context, w workload, locks []lockFunc, prefix string, t time.Duration) (figures, error) {
+	start := time.Now()
+	var calls atomic.Int64
+	use := func() error {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		unlock, err := locks[0](ctx, prefix+strconv.FormatInt(calls.Add(1), 10))
+		if err == nil && unlock != nil {
+			err = unlock(ctx)
+		}
+		return err
+	}
+	var all errgroup.Group
+	for range w.goroutines {
+		all.Go(func() (err error) {
+			for err == nil && time.Since(start) < t {
+				err = use()
+			}
+			return err
+		})
+	}
+	err := errors.Join(all.Wait(), ctx.Err())
+	n := float64(calls.Load())
+	return figures{acquisitions: n, rate: n / time.Since(start).Seconds()}, err
+}
+
 // compete has all goroutines lock and unlock as often as they can.
 func compete(ctx context.Context, w workload, locks []lockFunc, name string, t time.Duration) (figures, error) {
 	start := time.Now()
 	waiting, cancel := context.WithTimeout(ctx, t)
 	defer cancel()
 	n := len(locks) * w.goroutines
-	holders := make([]atomic.Int32, n) // of each name
+	var holders atomic.Int32
 	served, waits := make([]float64, n), make([]time.Duration, n)
 	var all errgroup.Group
 	for i := range n {
-		lock, own := locks[i%len(locks)], 0
-		if w.ownNames {
-			own = i
-		}
-		name := name + strconv.Itoa(own)
+		lock := locks[i%len(locks)]
 		all.Go(func() error {
 			count, most := 0, time.Duration(0)
 			for waiting.Err() == nil {
@@ -92,11 +130,11 @@ func compete(ctx context.Context, w workload, locks []lockFunc, name string, t t
 				if err != nil {
 					return fmt.Errorf("lock: %w", err)
 				}
-				if holders[own].Add(1) != 1 {
+				if holders.Add(1) != 1 {
 					return errTogether
 				}
 				time.Sleep(w.held) // the critical section
-				holders[own].Add(-1)
+				holders.Add(-1)
 				if err := unlock(ctx); err != nil {
 					return fmt.Errorf("unlock: %w", err)
 				}
