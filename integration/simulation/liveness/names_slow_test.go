@@ -166,12 +166,15 @@ func TestNewCallsAreServedSoonAfterConnectionsAreDropped(t *testing.T) {
 		for _, c := range []struct{ readTimeout, handshake time.Duration }{{0, 0}, {5 * time.Second, 0}, {0, rsaHandshake}, {5 * time.Second, rsaHandshake}} {
 			t.Run(fmt.Sprint(rate, "/", c), func(t *testing.T) {
 				t.Parallel()
-				const droppedAt = 3 * time.Second
+				droppedAt := 3 * time.Second
+				if rate > throttle.DefaultRate { // the slow commands can cause shedding, which takes over a second to end
+					droppedAt += time.Second
+				}
 				s := troubled(t, rate, limit{deadline: 500 * ms},
 					trouble{slowCommands, 0, 2 * time.Second, 30 * ms, 150 * ms}, // so that there are many connections
 					trouble{kind: deadConns, at: droppedAt},
 				)
-				s.length, s.readTimeout, s.handshake = 8*time.Second, c.readTimeout, c.handshake
+				s.length, s.readTimeout, s.handshake = droppedAt+5*time.Second, c.readTimeout, c.handshake
 				runs := 1
 				if rate <= 5 { // with so few calls, a random pause decides when a connection is added
 					runs = 20
