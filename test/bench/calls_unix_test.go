@@ -43,52 +43,52 @@ var calls = []call{
 			return err
 		}
 		return h.Unlock(ctx)
-	}, 76},
+	}, 68},
 	{"Do", func(ctx context.Context, c *holdfast.Client, name string) error {
 		return c.Lock(name).Do(ctx, nothing)
-	}, 91},
+	}, 80},
 	{"fenced", func(ctx context.Context, c *holdfast.Client, name string) error {
 		return c.FencedLock(name).Do(ctx, nothing)
-	}, 101},
+	}, 89},
 	{"fair", func(ctx context.Context, c *holdfast.Client, name string) error {
 		return c.FairLock(name).Do(ctx, nothing)
-	}, 127},
+	}, 110},
 	{"write", func(ctx context.Context, c *holdfast.Client, name string) error {
 		return c.RWLock(name).Write().Do(ctx, nothing)
-	}, 120},
+	}, 104},
 	{"read", func(ctx context.Context, c *holdfast.Client, name string) error {
 		return c.RWLock(name).Read().Do(ctx, nothing)
-	}, 117},
+	}, 102},
 	{"multi", func(ctx context.Context, c *holdfast.Client, name string) error {
 		return c.MultiLock(c.Lock(name+":a"), c.Lock(name+":b")).Do(ctx, nothing)
-	}, 275},
+	}, 230},
 	{"permit", func(ctx context.Context, c *holdfast.Client, name string) error {
 		return c.ExpirableSemaphore(name).WithLimit(3).Do(ctx, nothing)
-	}, 211},
+	}, 183},
 	{"semaphore", func(ctx context.Context, c *holdfast.Client, name string) error {
 		s := c.Semaphore(name).WithDefault(3)
 		if err := s.Acquire(ctx, 1); err != nil {
 			return err
 		}
 		return s.Release(ctx, 1)
-	}, 196},
+	}, 170},
 	{"latch", func(ctx context.Context, c *holdfast.Client, name string) error {
 		l := c.Latch(name)
 		_, err := l.TrySetCount(ctx, 1)
 		return errors.Join(err, l.CountDown(ctx))
-	}, 127},
+	}, 110},
 	{"limiter", func(ctx context.Context, c *holdfast.Client, name string) error {
 		d, err := c.RateLimiter(name, rlimiter.Default(rlimiter.Overall, unreached, time.Second)).Allow(ctx, 1)
 		return unlessRefused(d.Allowed, err)
-	}, 103},
+	}, 90},
 	{"quota", func(ctx context.Context, c *holdfast.Client, name string) error {
 		d, err := c.Quota(name, rquota.Rate("second", unreached, time.Second)).Allow(ctx)
 		return unlessRefused(d.Allowed, err)
-	}, 72},
+	}, 63},
 	{"Idempotent", func(ctx context.Context, c *holdfast.Client, name string) error {
 		_, err := c.Idempotent(ctx, name, time.Minute, func(context.Context) ([]byte, error) { return nil, nil }, holdfast.Wait(time.Minute))
 		return err
-	}, 462},
+	}, 395},
 	{"Ensure", func(ctx context.Context, c *holdfast.Client, name string) error {
 		var exists atomic.Bool
 		load := func(context.Context) (int, bool, error) { return 1, exists.Load(), nil }
@@ -97,7 +97,7 @@ var calls = []call{
 			return 1, nil
 		})
 		return err
-	}, 187},
+	}, 160},
 }
 
 func unlessRefused(isAllowed bool, err error) error {
