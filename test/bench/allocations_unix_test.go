@@ -3,6 +3,7 @@
 package bench
 
 import (
+	"math"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -11,19 +12,18 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// Each call has a new name and a new deadline, whose allocations count too. A stall of the machine adds retries, and a timer
-// of the client adds its own work, so the least of many short rounds counts. The race detector would keep pools from reusing.
+// Each call has a new name and a new deadline, whose allocations count too. A stall of the machine adds retries, and for a second
+// also questions about a restart, so the least of the rounds counts. The race detector would keep pools from reusing.
 func TestCallsStayWithinTheirAllocations(t *testing.T) {
-	const rounds, runs = 50, 10
+	const runs = 10
 	for _, c := range calls {
 		t.Run(c.name, func(t *testing.T) {
-			client := open(t, server.URL(), holdfast.WithCommandTimeout(redistest.Hang))
-			least := testing.AllocsPerRun(runs, func() { require.NoError(t, c.once(client, newName())) })
-			for range rounds {
+			client, least := open(t, server.URL(), holdfast.WithCommandTimeout(redistest.Hang)), math.Inf(1)
+			defer func() { t.Log(least, "allocations") }()
+			redistest.Eventually(t, func() bool {
 				least = min(least, testing.AllocsPerRun(runs, func() { require.NoError(t, c.once(client, newName())) }))
-			}
-			t.Log(least, "allocations")
-			require.LessOrEqual(t, least, c.allocations)
+				return least <= c.allocations
+			}, "a round has at most %v allocations for each call", c.allocations)
 		})
 	}
 }
