@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/inspect"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -60,7 +61,7 @@ func TestSummaryDropsADeadlockThatHasEndedWhileAScanIsReused(t *testing.T) {
 	calls.Go(func() { _, _ = b.Lock("x").Lock(y.Context()) })
 	await(t, slowMachineHandler(a), "/?lock=x", "<h2>Deadlock") // so that the scan has it, and not only the rereads
 	h := awaitScan(t, connect(t, redistest.For(t).URL()), "/", "2 deadlocked")
-	require.NoError(t, errors.Join(a.Shutdown(t.Context()), b.Shutdown(t.Context())))
+	require.NoError(t, errors.Join(clienttest.ShutdownAtOnce(t.Context(), a), clienttest.ShutdownAtOnce(t.Context(), b)))
 	await(t, h, "/", "Nothing is held")
 }
 

@@ -39,7 +39,7 @@ func TestShutdownReleasesBothModes(t *testing.T) {
 	waiting(t, rdb, t.Name(), "writers", 1)
 	waiting(t, rdb, t.Name(), "readers", 1)
 	after := locking(as(t, "d"), other.RWLock(t.Name()).Write())
-	require.NoError(t, c.Shutdown(t.Context()))
+	require.NoError(t, clienttest.ShutdownAtOnce(t.Context(), c))
 	require.ErrorIs(t, (<-w).err, holdfast.ErrClosed)
 	require.ErrorIs(t, (<-r).err, holdfast.ErrClosed)
 	unlock(t, awaitHold(t, after, "it was all released"))

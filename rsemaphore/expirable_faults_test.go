@@ -78,7 +78,7 @@ func TestShutdownReleasesPermitsAndCloseDoesNot(t *testing.T) {
 	c := clienttest.Connect(t)
 	ps, err := c.ExpirableSemaphore(t.Name()).AcquireN(ctx, 4)
 	require.NoError(t, err)
-	require.NoError(t, c.Shutdown(ctx))
+	require.NoError(t, clienttest.ShutdownAtOnce(ctx, c))
 	require.EqualValues(t, 10, available(t, look))
 	require.ErrorIs(t, context.Cause(ps[0].Context()), holdfast.ErrReleased)
 	require.ErrorIs(t, ps[0].Release(ctx), holdfast.ErrNotHeld)

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -34,7 +35,7 @@ func TestShutdown(t *testing.T) {
 	awaitWaiter(t, rdb, taken.Name())
 	awaitWaiter(t, rdb, holds[0].Name())
 
-	require.NoError(t, c.Shutdown(t.Context()))
+	require.NoError(t, clienttest.ShutdownAtOnce(t.Context(), c))
 	require.ErrorIs(t, redistest.Receive(t, waiter, "waiters are notified").err, holdfast.ErrClosed)
 	r := redistest.Receive(t, theirs, "others are let in")
 	require.NoError(t, r.err)

@@ -126,6 +126,7 @@ func TestConnectionClosedInItsHandshakeEndsNoCall(t *testing.T) {
 			free, err := other.Semaphore("n").Available(t.Context())
 			require.NoError(t, err)
 			require.EqualValues(t, 1, free)
+			require.NoError(t, c.Semaphore("n").Release(t.Context(), 1)) // or Shutdown would wait for it
 		},
 		"Election.Run": func(t *testing.T, c, _ *holdfast.Client, strike func()) {
 			strike()
