@@ -43,8 +43,8 @@ var fencedKind = func() *lock.Kind {
 // acquireFenced returns the acquire of a fenced lock whose token key outlives the lock by keep, or forever if keep is 0.
 func acquireFenced(keep time.Duration) func(lock.Args) script.Call {
 	return func(a lock.Args) script.Call {
-		return script.NewCall(acquireFencedScript, []string{a.Key, tokenKey(a.Key)},
-			a.Clients.Append(a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes, keep.Milliseconds(), a.CurrentHolderID != "")...)
+		return a.Clients.NewCall(acquireFencedScript, []string{a.Key, tokenKey(a.Key)},
+			a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes, keep.Milliseconds(), a.CurrentHolderID != "")
 	}
 }
 

@@ -39,14 +39,13 @@ func plainKindOf(s plainScripts) *lock.Kind {
 		Mode:    lock.Write,
 		Channel: channel,
 		Acquire: func(a lock.Args) script.Call {
-			return script.NewCall(s.acquire, []string{a.Key},
-				a.Clients.Append(a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes)...)
+			return a.Clients.NewCall(s.acquire, []string{a.Key}, a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes)
 		},
 		Update: func(a lock.Args) script.Call {
 			return script.NewCall(s.update, []string{a.Key}, a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.Writes)
 		},
 		Release: func(a lock.Args) script.Call {
-			return script.NewCall(s.release, []string{a.Key}, a.Clients.Append(a.HolderID, a.Channel, a.ReservedUntil, a.MaxLease.Milliseconds())...)
+			return a.Clients.NewCall(s.release, []string{a.Key}, a.HolderID, a.Channel, a.ReservedUntil, a.MaxLease.Milliseconds())
 		},
 		ForceRelease: func(a lock.Args) script.Call {
 			return script.NewCall(s.force, []string{a.Key}, a.Holders[0], a.Channel, a.Deadline)

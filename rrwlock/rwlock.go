@@ -113,9 +113,9 @@ func newKind(id string, mode lock.Mode, heartbeatTimeout time.Duration, writer *
 		Writer:  writer,
 		Channel: channel,
 		Acquire: func(a lock.Args) script.Call {
-			return script.NewCall(acquireScript, allKeys(a.Key), a.Clients.Append(a.HolderID, a.Deadline, a.CurrentHolderID, id,
+			return a.Clients.NewCall(acquireScript, allKeys(a.Key), a.HolderID, a.Deadline, a.CurrentHolderID, id,
 				a.Reads, a.ReadLease.Milliseconds(), a.Writes, a.WriteLease.Milliseconds(),
-				a.HeartbeatTimeout.Milliseconds(), a.Ticket.ID)...)
+				a.HeartbeatTimeout.Milliseconds(), a.Ticket.ID)
 		},
 		Update: func(a lock.Args) script.Call {
 			return script.NewCall(updateScript, allKeys(a.Key), a.HolderID, a.Deadline,
@@ -123,8 +123,8 @@ func newKind(id string, mode lock.Mode, heartbeatTimeout time.Duration, writer *
 				a.Channel, readPhase.Milliseconds(), a.Seq)
 		},
 		Release: func(a lock.Args) script.Call {
-			return script.NewCall(releaseScript, allKeys(a.Key),
-				a.Clients.Append(a.HolderID, a.Channel, readPhase.Milliseconds(), a.ReservedUntil, a.MaxLease.Milliseconds())...)
+			return a.Clients.NewCall(releaseScript, allKeys(a.Key),
+				a.HolderID, a.Channel, readPhase.Milliseconds(), a.ReservedUntil, a.MaxLease.Milliseconds())
 		},
 		ForceRelease: func(a lock.Args) script.Call {
 			argv := []any{a.Deadline, a.Channel, readPhase.Milliseconds()}

@@ -25,21 +25,21 @@ type Call struct {
 	// The other fields are for the Transport. NewCall and the methods set them.
 	Script     *Script
 	Keys       []string
-	Args       []any
+	Args       Args
 	IsGrant    func(val any) bool // see Replicated
 	IsReadOnly bool               // see ReadOnly
 	Timeout    time.Duration      // for the reply; 0 means that of package timeouts. See Runner.WithShortTimeout
 }
 
-// NewCall returns a call. There must be at least one key. If it matters whether the call has run, its first argument
-// must be a string, an int64 or a uint64, through which the transport counts its runs.
+// NewCall returns a call. There must be at least one key. If it matters whether the call has run, there must be an
+// argument too, through which the transport counts its runs. [Args.With] has the types of argv.
 func NewCall(s *Script, keys []string, argv ...any) Call {
-	return Call{Script: s, Keys: keys, Args: argv}
+	return Call{Script: s, Keys: keys, Args: make(Args, 0, maxSize(argv)).With(argv...)}
 }
 
 // Extended returns the call with s in place of its script, and with further arguments.
 func (c Call) Extended(s *Script, argv ...any) Call {
-	c.Script, c.Args = s, slices.Concat(c.Args, argv)
+	c.Script, c.Args = s, slices.Grow(slices.Clip(c.Args), maxSize(argv)).With(argv...)
 	return c
 }
 

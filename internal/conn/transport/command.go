@@ -3,7 +3,7 @@ package transport
 import (
 	"context"
 	"errors"
-	"strconv"
+	"slices"
 	"sync"
 
 	"github.com/redis/go-redis/v9"
@@ -21,7 +21,7 @@ type command struct {
 	isGrant   func(val any) bool // see script.Call.Replicated
 	isNewHold bool
 	// These are set if the command has a writeCounter.
-	firstArg  []byte
+	firstArg  *argument
 	keys      []string
 	transport *Transport
 
@@ -52,38 +52,37 @@ const firstKeyArg = 3
 // commandOf builds the command for one attempt of c. With load it uses EVAL instead of EVALSHA, which also loads the
 // script after a NOSCRIPT error.
 func (t *Transport) commandOf(ctx context.Context, c *script.Call, text script.Text, load bool) *command {
-	args := append(make([]any, 0, firstKeyArg+len(c.Keys)+len(c.Args)), "evalsha", text.Hash, len(c.Keys))
+	texts := slices.AppendSeq(make([][]byte, 0, c.Args.Len()), c.Args.All())
+	args := append(make([]any, 0, firstKeyArg+len(c.Keys)+len(texts)), "evalsha", text.Hash, len(c.Keys))
 	if load {
 		args[0], args[1] = "eval", text.Source
 	}
 	for _, key := range c.Keys {
 		args = append(args, key)
 	}
-	cmd := newCommand(ctx, append(args, c.Args...)...)
+	for i := range texts {
+		args = append(args, (*argument)(&texts[i]))
+	}
+	cmd := newCommand(ctx, args...)
 	cmd.isGrant, cmd.isNewHold = c.IsGrant, c.IsNewHold
-	if len(c.Args) > 0 && !c.IsReadOnly { // it doesn't matter how often a query runs
-		cmd.firstArg = formatArg(c.Args[0])
-		if cmd.firstArg != nil {
-			cmd.Args()[len(args)] = writeCounter{cmd}
-			cmd.keys = c.Keys
-			cmd.transport = t
-		}
+	if len(texts) > 0 && !c.IsReadOnly { // it doesn't matter how often a query runs
+		args[firstKeyArg+len(c.Keys)] = writeCounter{cmd}
+		cmd.firstArg = (*argument)(&texts[0])
+		cmd.keys = c.Keys
+		cmd.transport = t
 	}
 	return cmd
 }
 
-// formatArg returns the text of a string or an integer, and nil for other types.
-func formatArg(arg any) []byte {
-	switch arg := arg.(type) {
-	case string:
-		return []byte(arg)
-	case int64:
-		return strconv.AppendInt(nil, arg, 10)
-	case uint64:
-		return strconv.AppendUint(nil, arg, 10)
-	}
-	return nil
-}
+// argument is an argument of a script. Unlike a string, a pointer to it fits into an interface without an allocation. Hooks still see
+// the usual types for the command's name, hash and keys.
+type argument []byte
+
+// MarshalBinary implements encoding.BinaryMarshaler.
+func (a *argument) MarshalBinary() ([]byte, error) { return *a, nil }
+
+// String returns the argument, for hooks that print commands.
+func (a *argument) String() string { return string(*a) }
 
 // possibleRuns returns how many of the command's writes have run, or may still run.
 func (c *command) possibleRuns() int {
@@ -126,7 +125,6 @@ func (c *command) SetErr(err error) {
 }
 
 // writeCounter takes the place of a script's first argument, because go-redis marshals an argument only to write it.
-// Hooks still see the usual types for the command's name, hash and keys.
 type writeCounter struct{ cmd *command }
 
 // MarshalBinary implements encoding.BinaryMarshaler.
@@ -140,8 +138,8 @@ func (w writeCounter) MarshalBinary() ([]byte, error) {
 	}
 	w.cmd.runs++
 	w.cmd.write = writePending
-	return w.cmd.firstArg, nil
+	return w.cmd.firstArg.MarshalBinary()
 }
 
 // String returns the argument, for hooks that print commands.
-func (w writeCounter) String() string { return string(w.cmd.firstArg) }
+func (w writeCounter) String() string { return w.cmd.firstArg.String() }

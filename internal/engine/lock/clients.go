@@ -27,7 +27,7 @@ func LoadQueued(files embed.FS, names ...string) *script.Script {
 var offerScript = LoadQueued(lua, "offer.lua")
 
 func offerCall(a Args) script.Call {
-	return script.NewCall(offerScript, []string{a.Key}, a.Clients.Append()...)
+	return a.Clients.NewCall(offerScript, []string{a.Key})
 }
 
 // name returns the lock of a command, as package sched identifies it.

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"strconv"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -291,7 +292,11 @@ func (s *fakeRedis) serve(cmd redis.Cmder) error {
 	if cmd.Name() == "info" { // an empty reply hides the run ID
 		return nil
 	}
-	name, call := fmt.Sprint(cmd.Args()[4]), cmd.Args()[5].(int) // after EVALSHA, the hash, 1 and the key
+	name := fmt.Sprint(cmd.Args()[4]) // after EVALSHA, the hash, 1 and the key
+	call, err := strconv.Atoi(fmt.Sprint(cmd.Args()[5]))
+	if err != nil {
+		return err
+	}
 	s.mu.Lock()
 	inject := s.fault
 	s.mu.Unlock()

@@ -2,6 +2,7 @@ package sched
 
 import (
 	"embed"
+	"slices"
 	"strconv"
 	"time"
 
@@ -56,13 +57,28 @@ type Request struct {
 // Expires returns how long the ticket of an attempt lasts without another attempt. That ends with the last wait of its callers.
 func (r *Request) Expires() time.Duration { return r.expires }
 
-// Append appends the two arguments of r to argv, unless r is zero: the key of the queue, and a text for open in queue.lua.
-func (r *Request) Append(argv ...any) []any {
-	all := append(make([]any, 0, len(argv)+2), argv...) // so that argv stays on the caller's stack
+// NewCall is script.NewCall with the two arguments of r after argv, unless r is zero.
+func (r *Request) NewCall(s *script.Script, keys []string, argv ...any) script.Call {
 	if r.Mode == "" {
-		return all
+		return script.NewCall(s, keys, argv...)
 	}
-	text := append(append(make([]byte, 0, 256), r.Mode...), ' ')
+	queue, text := r.format(make([]byte, 0, 256))
+	args := make(script.Args, 0, 512).With(argv...).With(queue, text)
+	return script.Call{Script: s, Keys: keys, Args: slices.Concat(args)} // only the copy is on the heap
+}
+
+// Append appends the two arguments of r to argv, unless r is zero.
+func (r *Request) Append(argv ...any) []any {
+	if r.Mode == "" {
+		return argv
+	}
+	queue, text := r.format(make([]byte, 0, 256))
+	return append(argv, string(queue), string(text))
+}
+
+// format returns the arguments of r: the key of the queue, and a text for open in queue.lua. They may be parts of buffer.
+func (r *Request) format(buffer []byte) (queue, text []byte) {
+	text = append(append(buffer, r.Mode...), ' ')
 	for _, n := range [...]int64{r.gap.Milliseconds(), r.Pause.Milliseconds(), bit(r.clustered), r.name.Limit, r.arrival} {
 		text = append(strconv.AppendInt(text, n, 10), ' ')
 	}
@@ -80,8 +96,7 @@ func (r *Request) Append(argv ...any) []any {
 	if r.name.Limit != 0 {
 		text = strconv.AppendInt(append(text, ':'), r.name.Limit, 10)
 	}
-	both := string(text)
-	return append(all, both[keyAt:], both[:keyAt])
+	return text[keyAt:], text[:keyAt]
 }
 
 func bit(b bool) int64 {
