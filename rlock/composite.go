@@ -95,15 +95,15 @@ func (l *composite) clients() (clients []*core.Services) {
 func (m member) core() *lock.Lock {
 	switch l := m.lock.(type) {
 	case *Lock:
-		return l.lock
+		return &l.lock
 	case *FairLock:
-		return l.lock
+		return &l.lock
 	case *FencedLock:
-		return l.lock
+		return &l.lock
 	case *SpinLock:
-		return l.lock
+		return &l.lock
 	case *single:
-		return l.lock
+		return &l.lock
 	}
 	return nil
 }

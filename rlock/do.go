@@ -28,9 +28,9 @@ func do(ctx context.Context, l Locker, fn func(ctx context.Context) error, acqui
 // the acquisition, which makes it more expensive for a new goroutine to grow its stack.
 func (h *Hold) run(ctx context.Context, fn func(ctx context.Context) error) error {
 	f := lease.NewFunction(h.innerContext(), h.Name(), lease.OriginOf(ctx), lease.NoGrace)
-	holders, others := h.holders(), h.memberClients()
+	holders, others := h.appendHolders(make([]*core.Services, 0, 1)), h.memberClients()
 	defer func() {
-		for _, client := range slices.Concat(holders, others) {
+		for _, client := range append(holders, others...) {
 			client.Drain.EndFunction(f)
 		}
 	}()
@@ -55,13 +55,15 @@ func (h *Hold) logFailedRelease(err error) {
 }
 
 // holders returns the client of the hold, or those of its members. A fake hold has none.
-func (h *Hold) holders() (clients []*core.Services) {
+func (h *Hold) holders() []*core.Services { return h.appendHolders(nil) }
+
+func (h *Hold) appendHolders(clients []*core.Services) []*core.Services {
 	switch impl := h.impl.(type) {
 	case *lock.Hold:
-		return []*core.Services{impl.Services()}
+		clients = append(clients, impl.Services())
 	case *compositeHold:
 		for _, member := range impl.snapshot() { // a custom Locker shows its client only through its hold
-			clients = append(clients, member.holders()...)
+			clients = member.appendHolders(clients)
 		}
 	}
 	return slices.Compact(clients)

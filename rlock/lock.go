@@ -88,12 +88,12 @@ func (f Factory) OfKind(kind *lock.Kind, name string) *Lock {
 
 // single implements Locker for a lock with one name. The public lock types embed it. It is unexported
 // so that go doc lists its methods as theirs.
-type single struct{ lock *lock.Lock }
+type single struct{ lock lock.Lock }
 
 var _ Locker = (*single)(nil)
 
 func newSingle(s *core.Services, kind *lock.Kind, name string, opts []LockOption) single {
-	return single{lock.New(s, kind, name, hold.Collect(opts).nonReentrant)}
+	return single{lock.Make(s, kind, name, hold.Collect(opts).nonReentrant)}
 }
 
 // Name returns the name of the lock.

@@ -51,7 +51,11 @@ type entry struct {
 
 // activity exists only while there are waiters or commands. An idle hold doesn't pay for it.
 type activity struct {
+	entry         *entry
 	wake          chan struct{} // one slot; wakes the sender
+	runSender     func()        // calls that of the entry, with firstCommand
+	firstCommand  *command
+	onlyWaiter    *waiter // nil if there was none, or more than one; see spares
 	waiters       waiterSet
 	attempts      uint64        // number of acquires sent
 	awaitsReply   bool          // a command is in flight

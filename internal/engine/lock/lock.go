@@ -24,7 +24,12 @@ type Lock struct {
 
 // New returns a lock. It sends nothing.
 func New(svc *core.Services, kind *Kind, name string, nonReentrant bool) *Lock {
-	return &Lock{obj: object.Make(svc, name), svc: svc, table: tableFor(svc), kind: kind, nonReentrant: nonReentrant}
+	return new(Make(svc, kind, name, nonReentrant))
+}
+
+// Make is New for a lock that is part of another value.
+func Make(svc *core.Services, kind *Kind, name string, nonReentrant bool) Lock {
+	return Lock{obj: object.Make(svc, name), svc: svc, table: tableFor(svc), kind: kind, nonReentrant: nonReentrant}
 }
 
 // Name returns the name that the lock was created with.

@@ -24,7 +24,8 @@ func (e *entry) startSenderLocked(first *command) {
 	case <-e.active.wake: // for an earlier sender
 	default:
 	}
-	e.sending = e.svc.Tasks.Send(func() { e.runSender(first) })
+	e.active.firstCommand = first
+	e.sending = e.svc.Tasks.Send(e.active.runSender)
 }
 
 // runSender sends commands until Redis has the desired state and every waiter is blocked by a local hold.

@@ -85,6 +85,7 @@ func (w *waiter) hasBeenBusy(busy *busyReply) bool { return !busy.at.Before(w.re
 func (e *entry) enqueueLocked(now time.Time, req *request) *waiter {
 	e.ensureActiveLocked()
 	e.active.retry.onNewWaiter()
+	w := e.newWaiterLocked()
 	l := e.ensureLineLocked(req.line())
 	// Without a subscription, a release since the last busy reply may have been missed, so try at once.
 	if l.isEmpty() && !l.listener.IsConfirmed() {
@@ -95,7 +96,7 @@ func (e *entry) enqueueLocked(now time.Time, req *request) *waiter {
 	} else {
 		l.work.Add(req.work)
 	}
-	w := &waiter{Deadline: req.deadline, req: *req, line: l, mode: waitTryOnce, firstAttempt: e.active.attempts + 1, done: make(chan struct{})}
+	*w = waiter{Deadline: req.deadline, req: *req, line: l, mode: waitTryOnce, firstAttempt: e.active.attempts + 1, done: make(chan struct{})}
 	if req.blocks {
 		w.mode = waitBlocking
 		w.blocker = e.blockerForLocked(req)
