@@ -62,18 +62,17 @@ func fairKind(timeout time.Duration) *lock.Kind {
 			return min(lease.Round(maxWait), maxTicketTimeout)
 		},
 		Dequeue: func(a lock.Args) script.Call {
-			argv := appendTickets([]any{a.HolderID, a.Channel, a.CurrentHolderID}, a.Batch.Remove)
-			return script.NewCall(dequeueScript, queueKeys(a.Key), argv...)
+			call := script.NewCall(dequeueScript, queueKeys(a.Key), a.HolderID, a.Channel, a.CurrentHolderID)
+			call.Args = appendTickets(call.Args, a.Batch.Remove)
+			return call
 		},
 	}
 	k.ExtraKeys = func(key string) []string { return queueKeys(key)[1:4] }
 	k.Acquire = func(a lock.Args) script.Call {
-		argv := []any{
-			a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.CurrentHolderID, a.Channel,
-			a.Ticket.Timeout.Milliseconds(), a.HeartbeatTimeout.Milliseconds(), a.Ticket.ID,
-		}
-		argv = appendTickets(argv, a.Batch.Remove, a.Batch.Refresh, a.Batch.Join, a.Batch.Leave)
-		return script.NewCall(acquireFairScript, queueKeys(a.Key), append(argv, a.Batch.Requeue)...)
+		call := script.NewCall(acquireFairScript, queueKeys(a.Key), a.HolderID, a.Deadline, a.Lease.Milliseconds(), a.CurrentHolderID, a.Channel,
+			a.Ticket.Timeout.Milliseconds(), a.HeartbeatTimeout.Milliseconds(), a.Ticket.ID)
+		call.Args = appendTickets(call.Args, a.Batch.Remove, a.Batch.Refresh, a.Batch.Join, a.Batch.Leave).With(a.Batch.Requeue)
+		return call
 	}
 	k.Release = func(a lock.Args) script.Call {
 		return script.NewCall(releaseFairScript, queueKeys(a.Key), a.HolderID, a.Channel, a.ReservedUntil, a.MaxLease.Milliseconds())
@@ -85,14 +84,14 @@ func fairKind(timeout time.Duration) *lock.Kind {
 }
 
 // appendTickets appends lists of tickets to the arguments of a script; see read_tickets in lib_tickets.lua.
-func appendTickets(argv []any, lists ...[]lock.TicketArgs) []any {
+func appendTickets(args script.Args, lists ...[]lock.TicketArgs) script.Args {
 	for _, tickets := range lists {
-		argv = append(argv, len(tickets))
+		args = args.With(len(tickets))
 		for _, t := range tickets {
-			argv = append(argv, t.ID, t.Timeout.Milliseconds())
+			args = args.With(t.ID, t.Timeout.Milliseconds())
 		}
 	}
-	return argv
+	return args
 }
 
 // queueKeys returns the keys that the scripts call lock, queue, timeout and alive. A fifth key follows,
