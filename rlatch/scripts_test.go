@@ -54,7 +54,7 @@ func (b *bench) remove() numbered.Operation {
 
 func (b *bench) run(s numbered.Operation) string {
 	b.t.Helper()
-	return b.Run(s.Verb, s.Args...)
+	return b.Run(s.Verb.(string), s.Args...)
 }
 
 func (b *bench) check(seen ...any) int64 {

@@ -12,9 +12,9 @@ import (
 type Batch interface {
 	// Work returns what the batch would ask for now, or the zero value if that is no new work. See Client.WorkChanged.
 	Work() throttle.Work
-	// Build returns at most limit operations, possibly none. Only their Verb, Args, Grants, RetriedWithin and OnCancel are used.
-	// With Drop, an operation isn't retried for its own sake.
-	Build(limit int) []Operation
+	// Build appends at most limit operations to the empty ops, and must not keep that slice. Only their Verb, Args, Grants,
+	// RetriedWithin and OnCancel are used. With Drop, an operation isn't retried for its own sake.
+	Build(ops []Operation, limit int) []Operation
 	// OnReplies is called once, with a reply for each operation.
 	OnReplies([]Reply)
 	// OnStuck is called after each attempt that fails with an error that may never go away. Retries continue.
@@ -68,27 +68,26 @@ func (c *Client) LastError(t *Target) error {
 	return nil
 }
 
-// buildBatches builds the first batches that use script s, until they have limit operations, and appends those to ops. They have
+// buildBatches builds the first batches that use the script next, until they have limit operations, and appends those to s.ops. They have
 // a limit of their own, so that a backlog of other operations cannot starve them. A batch that is submitted meanwhile is left
 // for the next command.
-func (q *queue) buildBatches(ops []*pendingOp, s *script.Script, limit int) []*pendingOp {
+func (q *queue) buildBatches(s *sender, next *script.Script, limit int) {
 	q.client.mu.Lock()
 	submitted := q.batches // only this goroutine removes any
 	q.client.mu.Unlock()
 	n := 0
-	for end := len(ops) + limit; n < len(submitted) && len(ops) < end && submitted[n].target.script == s; n++ {
-		ops = submitted[n].build(ops, limit)
+	for end := len(s.ops) + limit; n < len(submitted) && len(s.ops) < end && submitted[n].target.script == next; n++ {
+		s.built = submitted[n].Build(emptied(s.built), limit)
+		s.ops = submitted[n].appendPending(s.ops, s.built)
 	}
 	q.batchSkipped = n == 0 && len(submitted) > 0
 	q.client.mu.Lock()
 	defer q.client.mu.Unlock()
 	q.batches = slices.Delete(q.batches, 0, n)
-	return ops
 }
 
-// build appends the batch's operations to ops.
-func (b submission) build(ops []*pendingOp, limit int) []*pendingOp {
-	operations := b.Build(limit)
+// appendPending appends the operations that the batch has built to ops.
+func (b submission) appendPending(ops []*pendingOp, operations []Operation) []*pendingOp {
 	if len(operations) == 0 {
 		b.OnReplies(nil)
 		return ops

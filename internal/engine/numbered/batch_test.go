@@ -19,8 +19,9 @@ type additions struct {
 	replies chan []Reply
 }
 
+func (a additions) Build(ops []Operation, _ int) []Operation { return append(ops, a.ops...) }
+
 func (additions) Work() throttle.Work     { return throttle.Work{} }
-func (a additions) Build(int) []Operation { return a.ops }
 func (a additions) OnReplies(all []Reply) { a.replies <- all }
 func (a additions) OnStuck(err error)     { a.t.Error(err) }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/internal/base/keys"
+	"github.com/holdfast-go/holdfast/internal/base/reuse"
 	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/conn/throttle"
@@ -34,6 +35,9 @@ type Client struct {
 	id        string        // part of the keys of its records
 	recordTTL time.Duration // the constant, except in tests
 	lastSeq   atomic.Uint64 // sequence number of the last command
+
+	spareSenders  reuse.Pool[sender, *sender]
+	spareTimeouts reuse.Pool[timeout, *timeout]
 
 	// mu guards the queues and their pending operations.
 	mu     sync.Mutex
@@ -68,8 +72,8 @@ func (c *Client) recordKey(key string) string { return keys.Private(key, "last:"
 // Operation is one request to change a key.
 type Operation struct {
 	Target *Target
-	// Verb is the operation's name in the script.
-	Verb string
+	// Verb is the operation's name in the script. It is a string, which becomes an argument of go-redis without an allocation.
+	Verb any
 	Args []any
 	// Deadline limits how long the caller waits. The operation doesn't run after it, unless OnCancel is Deliver.
 	// If it is zero, the caller waits until its context is canceled. See also script.Runner.Postpone.
@@ -153,15 +157,17 @@ func (c *Client) Do(ctx context.Context, op Operation) Reply {
 	if q == nil {
 		return Reply{Err: errs.ErrClosed}
 	}
+	timeout := c.spareTimeouts.Get()
+	defer c.spareTimeouts.Put(timeout)
 	for waits := true; waits; {
-		var timeout <-chan time.Time
+		var timedOut <-chan time.Time
 		if !op.Deadline.IsZero() {
-			timeout = time.After(time.Until(q.deadline(p)))
+			timedOut = timeout.after(time.Until(q.deadline(p)))
 		}
 		select {
 		case reply := <-p.reply:
 			return reply
-		case <-timeout:
+		case <-timedOut:
 			waits = time.Now().Before(q.deadline(p))
 		case <-ctx.Done():
 			waits = false

@@ -11,7 +11,6 @@ import (
 	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/conn/script"
-	"github.com/holdfast-go/holdfast/internal/conn/throttle"
 )
 
 // errMemoryFull stands in for the error of Redis, if the command succeeds because other operations in it are essential.
@@ -25,17 +24,28 @@ type command struct {
 	call     script.Call
 	sentAt   time.Time // just before the first attempt that may have run
 	maybeRan bool      // an attempt without a reply may have run, or may still run
+
+	isGrant func(val any) bool // the method grants
+}
+
+// reset makes c a new command, and keeps the memory of its arguments.
+func (c *command) reset(q *queue, ops []*pendingOp, seq uint64) {
+	*c = command{queue: q, ops: ops, seq: seq, call: script.Call{Args: emptied(c.call.Args)}, isGrant: c.isGrant}
+	if c.isGrant == nil {
+		c.isGrant = c.grants
+	}
 }
 
 // send sends ops as one command, and retries until the outcome is known or nobody needs it. Operations that
 // certainly didn't run are requeued. It returns false if the command failed and the client is closed.
 // unfinished is ops and the operations that have been built to follow them.
-func (q *queue) send(turn *throttle.Turn, ops, unfinished []*pendingOp) bool {
-	c := &command{queue: q, ops: q.withRecall(ops), seq: q.client.lastSeq.Add(1)}
+func (q *queue) send(s *sender, ops, unfinished []*pendingOp) bool {
+	c := &s.command
+	c.reset(q, q.withRecall(ops), q.client.lastSeq.Add(1))
 	c.buildCall()
 	for {
 		reply := q.client.cfg.Runner.Once(context.Background(), c.call)
-		turn.Done(reply.Outcome())
+		s.turn.Done(reply.Outcome())
 		received := time.Now()
 		if !c.maybeRan {
 			c.sentAt = reply.SentAt
@@ -119,12 +129,7 @@ func (c *command) givesWay(pause error) bool {
 func (c *command) buildCall() {
 	now := time.Now()
 	server, known := c.queue.client.cfg.Runner.Clocks.At(c.queue.key, now)
-	words := commandWords
-	for _, p := range c.ops {
-		words += operationWords + len(p.Args)
-	}
-	argv := make([]any, 2, words)
-	argv[0], argv[1] = c.seq, (c.queue.client.recordTTL + c.queue.client.cfg.Timeout).Milliseconds()
+	argv := append(emptied(c.call.Args), c.seq, (c.queue.client.recordTTL + c.queue.client.cfg.Timeout).Milliseconds())
 	for _, p := range c.ops {
 		deadline := int64(0)
 		// A recall has no deadline. If Redis skipped it as late, the record would forget which grants await an undo.
@@ -141,7 +146,7 @@ func (c *command) buildCall() {
 	}
 	c.call = script.NewCall(c.ops[0].Target.script, c.ops[0].Target.keys, argv...)
 	if c.queue.client.isReplicated(c.ops[0].Target) && slices.ContainsFunc(c.ops, func(p *pendingOp) bool { return p.Grants }) {
-		c.call = c.call.Replicated(c.grants)
+		c.call = c.call.Replicated(c.isGrant)
 		c.call.IsNewHold = slices.ContainsFunc(c.ops, (*pendingOp).isNewHold)
 	}
 }

@@ -109,24 +109,26 @@ func (c *Client) enqueue(p *pendingOp) *queue {
 
 // run sends commands until the queue is empty.
 func (q *queue) run() {
-	var turn throttle.Turn
-	defer turn.Cancel()
-	for open := true; ; turn.Cancel() { // frees the turn if this iteration has sent nothing
-		q.awaitTurn(&turn)
+	s := q.client.spareSenders.Get()
+	defer q.client.spareSenders.Put(s)
+	defer s.turn.Cancel()
+	for open := true; ; s.turn.Cancel() { // frees the turn if this iteration has sent nothing
+		q.awaitTurn(&s.turn)
 		limit := operationLimit(q.client.cfg.Runner.RoundTrip())
-		ops, s := q.next(limit)
-		if s == nil {
+		next := q.takeOperations(s, limit)
+		if next == nil {
 			return
 		}
-		for _, p := range ops {
+		for _, p := range s.ops {
 			if p.OnSend != nil {
 				p.OnSend()
 			}
 		}
-		for ops = q.buildBatches(ops, s, limit); len(ops) > 0; {
+		q.buildBatches(s, next, limit)
+		for ops := s.ops; len(ops) > 0; {
 			n := fitting(ops)
 			if open {
-				open = q.send(&turn, ops[:n], ops)
+				open = q.send(s, ops[:n], ops)
 			} else {
 				q.finish(Reply{Err: errs.ErrClosed}, ops[:n]...)
 			}
@@ -146,36 +148,31 @@ func fitting(ops []*pendingOp) int {
 	return len(ops)
 }
 
-// usualBatch is the number of operations of most batches.
-const usualBatch = 2
-
-// next removes and returns the queued operations of the next command, and its script. They are the longest prefix
-// of the queue that shares one script and fits the limits. If there is nothing to send, next clears running and
-// returns no script.
-func (q *queue) next(limit int) (ops []*pendingOp, s *script.Script) {
+// takeOperations moves the queued operations of the next command to s.ops, and returns its script. They are the longest
+// prefix of the queue that shares one script and fits the limits. If there is nothing to send, takeOperations clears
+// running and returns nil.
+func (q *queue) takeOperations(s *sender, limit int) (next *script.Script) {
 	q.client.mu.Lock()
 	defer q.client.mu.Unlock()
 	q.forgetUndoneLocked()
 	switch {
 	case len(q.batches) > 0 && (q.batchSkipped || q.waiting.Len() == 0):
-		s = q.batches[0].target.script
+		next = q.batches[0].target.script
 	case q.waiting.Len() > 0:
-		s = q.waiting.Front().Value.(*pendingOp).Target.script
+		next = q.waiting.Front().Value.(*pendingOp).Target.script
 	}
-	if s != nil {
-		ops = make([]*pendingOp, 0, min(q.waiting.Len(), limit)+usualBatch)
-	}
-	for args := 0; q.waiting.Len() > 0 && len(ops) < limit; {
+	s.ops = emptied(s.ops)
+	for args := 0; q.waiting.Len() > 0 && len(s.ops) < limit; {
 		p := q.waiting.Front().Value.(*pendingOp)
 		args += max(len(p.Args)-usualArgs, 0)
-		if p.Target.script != s || len(ops) > 0 && args > maxExtraArgs {
+		if p.Target.script != next || len(s.ops) > 0 && args > maxExtraArgs {
 			break
 		}
 		q.removeLocked(p)
-		ops = append(ops, p)
+		s.ops = append(s.ops, p)
 	}
-	q.running = s != nil
-	return ops, s
+	q.running = next != nil
+	return next
 }
 
 // addedLocked records that p has been put into waiting.

@@ -34,14 +34,13 @@ func (a *ask) Work() throttle.Work {
 	return q.work
 }
 
-// Build chooses the requests, and returns at most limit operations: the attempts, and one for the queue of clients.
-func (a *ask) Build(limit int) []numbered.Operation {
+// Build chooses the requests, and appends at most limit operations: the attempts, and one for the queue of clients.
+func (a *ask) Build(ops []numbered.Operation, limit int) []numbered.Operation {
 	a.choose(limit - 1)
-	ops := make([]numbered.Operation, len(a.attempts), len(a.attempts)+1)
 	for i, at := range a.attempts {
 		at.Count = len(at.waiters)
 		at.Follows = i > 0 && a.queue.order == Strict
-		ops[i] = at.waiters[0].Acquirer.Acquire(at)
+		ops = append(ops, at.waiters[0].Acquirer.Acquire(at))
 		ops[i].Grants, ops[i].OnCancel = true, numbered.Resolve
 	}
 	if a.clients.Mode == "" {

@@ -2,6 +2,7 @@ package wait
 
 import (
 	_ "embed"
+	"slices"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/conn/throttle"
@@ -41,12 +42,8 @@ func (q *queue) clientsRequestLocked(now time.Time) sched.Request {
 func withClients(ops []numbered.Operation, r *sched.Request) []numbered.Operation {
 	args := r.Append()
 	first := &ops[0]
-	wrapped := make([]any, 0, len(args)+1+len(first.Args))
-	wrapped = append(wrapped, args...)
-	wrapped = append(wrapped, first.Verb)
-	wrapped = append(wrapped, first.Args...)
+	first.Args = slices.Concat(args, []any{first.Verb}, first.Args)
 	first.Verb = "queued"
-	first.Args = wrapped
 	return append(ops, numbered.Operation{Verb: "settle", Args: args, OnCancel: numbered.Resolve})
 }
 
@@ -76,13 +73,13 @@ type settlement struct {
 func (*settlement) Work() throttle.Work { return throttle.Work{} }
 func (*settlement) OnStuck(error)       {}
 
-func (s *settlement) Build(int) []numbered.Operation {
+func (s *settlement) Build(ops []numbered.Operation, _ int) []numbered.Operation {
 	s.loop.mu.Lock()
 	defer s.loop.mu.Unlock()
 	if r := s.buildLocked(s); r.Mode != "" {
-		return []numbered.Operation{{Verb: "settle", Args: r.Append()}}
+		return append(ops, numbered.Operation{Verb: "settle", Args: r.Append()})
 	}
-	return nil
+	return ops
 }
 
 func (s *settlement) OnReplies(replies []numbered.Reply) {

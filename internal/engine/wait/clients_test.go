@@ -15,7 +15,7 @@ type delay struct {
 	proceed <-chan struct{}
 }
 
-func (d delay) Build(int) []numbered.Operation {
+func (d delay) Build([]numbered.Operation, int) []numbered.Operation {
 	<-d.proceed
 	return nil
 }

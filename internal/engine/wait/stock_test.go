@@ -100,7 +100,7 @@ func (s *stock) send() {
 			return
 		}
 		for _, b := range next {
-			b.OnReplies(s.perform(b.Build(100)))
+			b.OnReplies(s.perform(b.Build(nil, 100)))
 		}
 	}
 }
