@@ -1,7 +1,6 @@
 package wait
 
 import (
-	"iter"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/task"
@@ -19,8 +18,9 @@ type ask struct {
 	queue     *queue
 	attempts  []*Attempt
 	clients   sched.Request
-	status    *sched.Status // nil unless the queue of clients has replied
-	undecoded int           // attempts without a result; guarded by Loop.mu
+	status    sched.Status // of the queue of clients, if hasStatus is set
+	hasStatus bool
+	undecoded int // attempts without a result; guarded by Loop.mu
 }
 
 // Work is that of the queue. An ask is new work unless the client has a ticket, for which others would have to wait.
@@ -70,12 +70,11 @@ func (a *ask) choose(limit int) {
 	if q.order == FirstFit && smallestPassed < smallest {
 		waitingLimit = (limit + 1) / 2
 	}
-	inTime := func(size int64) iter.Seq[*waiter] { return q.line.InTime(now, q.needLocked(), size) }
-	complete := a.addFittingLocked(inTime, sched.AnySize, smallest, waitingLimit)
+	complete := a.addFittingLocked(candidates{queue: q, now: now, size: sched.AnySize}, smallest, waitingLimit)
 	if smallest, smallestPassed = q.line.Smallest(); complete {
-		a.addFittingLocked(q.line.PassedOver, sched.AnySize, smallestPassed, limit)
+		a.addFittingLocked(candidates{queue: q, arePassedOver: true, size: sched.AnySize}, smallestPassed, limit)
 	} else if q.order == FirstFit { // smaller requests can use permits that the waiting ones can't
-		a.addFittingLocked(q.line.PassedOver, smallest-1, smallestPassed, limit)
+		a.addFittingLocked(candidates{queue: q, arePassedOver: true, size: smallest - 1}, smallestPassed, limit)
 	}
 	a.undecoded = len(a.attempts)
 	if len(a.attempts) > 0 {
@@ -83,30 +82,48 @@ func (a *ask) choose(limit int) {
 	}
 }
 
-// addFittingLocked adds the first waiters that upTo yields for a size, and reports whether that was all of them. If they
+// candidates is the waiters of at most a size that are in time, or else those that were passed over. As an iter.Seq, it
+// would make every loop over it allocate.
+type candidates struct {
+	queue         *queue
+	now           time.Time
+	arePassedOver bool
+	size          int64
+}
+
+func (c candidates) allLocked(yield func(*waiter) bool) {
+	if c.arePassedOver {
+		c.queue.line.PassedOver(c.size)(yield)
+	} else {
+		c.queue.line.InTime(c.now, c.queue.needLocked(), c.size)(yield)
+	}
+}
+
+// addFittingLocked adds the first candidates, and reports whether that was all of them. If they
 // may be too large, it also adds the next ones that are not. smallest is the least size among them.
-func (a *ask) addFittingLocked(upTo func(size int64) iter.Seq[*waiter], size, smallest int64, limit int) (complete bool) {
+func (a *ask) addFittingLocked(c candidates, smallest int64, limit int) (complete bool) {
 	q := a.queue
-	if smallest > size {
+	if smallest > c.size {
 		return true
 	}
 	if q.order == Strict || !q.last.isBlocked() {
-		return a.addLocked(upTo(size), limit)
+		return a.addLocked(c, limit)
 	}
-	if complete = a.addLocked(upTo(size), (len(a.attempts)+limit)/2); !complete {
-		a.addLocked(upTo(min(max(q.last.busy.Free, smallest), size)), limit)
+	if complete = a.addLocked(c, (len(a.attempts)+limit)/2); !complete {
+		c.size = min(max(q.last.busy.Free, smallest), c.size)
+		a.addLocked(c, limit)
 	}
 	return complete
 }
 
 // addLocked adds waiters until their cost is reached or the ask has limit attempts, and reports whether it added all.
-func (a *ask) addLocked(waiters iter.Seq[*waiter], limit int) (complete bool) {
+func (a *ask) addLocked(c candidates, limit int) (complete bool) {
 	budget := MaxCost
 	if last := &a.queue.last; last.isBlocked() {
 		budget = min(max(2*last.grantedCost, blockedCost), MaxCost)
 	}
 	var at *Attempt
-	for w := range waiters {
+	for w := range c.allLocked {
 		if w.askedIn == a {
 			continue
 		}

@@ -71,7 +71,7 @@ func (a *ask) OnReplies(replies []numbered.Reply) {
 		q.skip()
 	}
 	if len(replies) > n && replies[n].Err == nil {
-		a.status = new(q.loop.followUp(q.sender, q.name, replies[n]))
+		a.status, a.hasStatus = q.loop.followUp(q.sender, q.name, replies[n]), true
 	}
 	for i, at := range a.attempts {
 		at.sentAt = replies[i].SentAt
@@ -113,10 +113,8 @@ func (a *ask) record() (undos []func()) {
 		return nil
 	}
 	now := time.Now()
-	status := sched.Status{}
-	if a.status != nil {
-		status = *a.status
-		q.contender.OnReply(status)
+	if a.hasStatus {
+		q.contender.OnReply(a.status)
 	}
 	for _, at := range a.attempts {
 		if at.result.Granted > 0 && a.clients.Mode == sched.Wait {
@@ -129,7 +127,7 @@ func (a *ask) record() (undos []func()) {
 	if !task.IsClosed(q.loop.Drain.Closed) { // else the others end with ErrClosed
 		if v, decided := a.judgeLocked(now); decided {
 			q.last = v
-			q.applyVerdictLocked(now, status)
+			q.applyVerdictLocked(now, a.status)
 			q.watchUnsetLocked()
 		} else {
 			q.due = true
