@@ -111,18 +111,21 @@ func (s sender) Undo(what string, op numbered.Operation, then func()) { s.obj.Un
 
 // Undo is wait.Sender.Undo for the object.
 func (o *Object) Undo(what string, op numbered.Operation, then func()) {
-	op.Priority, op.OnCancel = true, numbered.Deliver
-	onResult := func(reply numbered.Reply) {
+	op.Target, op.Priority, op.OnCancel = o.target, true, numbered.Deliver
+	onLateResult := op.OnLateResult
+	op.OnLateResult = func(reply numbered.Reply) {
+		defer o.Svc.Drain.EndRequest()
 		o.logUndelivered(what, reply.Err)
 		if reply.Word == numbered.Unrecorded {
 			o.Svc.Log.Warn("holdfast: an unreplicated grant was not undone, because Redis has no record of it", "request", what, "name", o.name)
 		}
-		if op.OnLateResult != nil {
-			op.OnLateResult(reply)
+		if onLateResult != nil {
+			onLateResult(reply)
 		}
 		then()
 	}
-	if reply := o.send(task.CanceledContext, op, onResult); !reply.Canceled {
-		onResult(reply)
+	o.Svc.Drain.BeginRequest() // Shutdown waits for the final result
+	if reply := o.Svc.Numbered.Do(task.CanceledContext, op); !reply.Canceled {
+		op.OnLateResult(reply)
 	}
 }

@@ -54,11 +54,13 @@ func (o *Object) mutate(ctx context.Context, op string, operation numbered.Opera
 	if ctx.Err() != nil && operation.OnCancel != numbered.Deliver {
 		return numbered.Reply{}, errs.Failed(op, o.name, canceledError(ctx, nil), false)
 	}
+	operation.Target = o.target
 	operation.Deadline = time.Now().Add(o.Svc.CommandTimeout)
 	waitCtx, stop := o.Svc.Runner.WithGrace(ctx)
 	defer stop()
 	onLateResult, onCancel := operation.OnLateResult, operation.OnCancel
-	reply := o.send(waitCtx, operation, func(reply numbered.Reply) {
+	operation.OnLateResult = func(reply numbered.Reply) {
+		defer o.Svc.Drain.EndRequest()
 		if onLateResult != nil {
 			onLateResult(reply)
 		}
@@ -67,7 +69,12 @@ func (o *Object) mutate(ctx context.Context, op string, operation numbered.Opera
 		if onCancel == numbered.Deliver && !o.HasLeases {
 			o.logUndelivered(op, reply.Err)
 		}
-	})
+	}
+	o.Svc.Drain.BeginRequest() // Shutdown waits for the final result
+	reply := o.Svc.Numbered.Do(waitCtx, operation)
+	if !reply.Canceled {
+		o.Svc.Drain.EndRequest()
+	}
 	if reply.Canceled && (ctx.Err() != nil || o.Svc.Tasks.Context().Err() != nil) {
 		return reply, errs.Failed(op, o.name, canceledError(ctx, cmp.Or(reply.Err, o.Svc.Runner.Server(o.key).Err())), reply.MaybeRan)
 	}
@@ -102,22 +109,6 @@ func (o *Object) Send(ctx context.Context, op string, call script.Call) (script.
 		return reply, o.WrongTypeError(ctx, reply.Err)
 	}
 	return reply, errs.Failed(op, o.name, reply.Err, reply.MaybeRan)
-}
-
-// send calls numbered.Client.Do, and makes Shutdown wait for the operation. If the caller stops waiting,
-// onLateResult gets the final result.
-func (o *Object) send(ctx context.Context, operation numbered.Operation, onLateResult func(numbered.Reply)) numbered.Reply {
-	operation.Target = o.target
-	operation.OnLateResult = func(reply numbered.Reply) {
-		defer o.Svc.Drain.EndRequest()
-		onLateResult(reply)
-	}
-	o.Svc.Drain.BeginRequest()
-	reply := o.Svc.Numbered.Do(ctx, operation)
-	if !reply.Canceled {
-		o.Svc.Drain.EndRequest()
-	}
-	return reply
 }
 
 func (o *Object) logUndelivered(op string, err error) {
