@@ -35,7 +35,7 @@ import (
 //
 // Redisson: acquire(long, TimeUnit). In Redisson, a permit without a lease never expires.
 func (e *Expirable) Acquire(ctx context.Context, opts ...Option) (*Permit, error) {
-	return firstPermit(e.acquire(ctx, 1, opts, true))
+	return firstPermit(watchForLeaks(e.acquire(ctx, 1, opts, true)))
 }
 
 // AcquireN is like [Expirable.Acquire], but acquires n permits, all or none. n must be between 1 and 10,000,
@@ -44,7 +44,7 @@ func (e *Expirable) Acquire(ctx context.Context, opts ...Option) (*Permit, error
 //
 // Redisson: acquire(int), tryAcquire(int, …).
 func (e *Expirable) AcquireN(ctx context.Context, n int, opts ...Option) ([]*Permit, error) {
-	return e.acquire(ctx, n, opts, true)
+	return watchForLeaks(e.acquire(ctx, n, opts, true))
 }
 
 // TryAcquire acquires a permit if one is free now, or becomes free within [Wait].
@@ -56,7 +56,7 @@ func (e *Expirable) AcquireN(ctx context.Context, n int, opts ...Option) ([]*Per
 //
 // Redisson: tryAcquire.
 func (e *Expirable) TryAcquire(ctx context.Context, opts ...Option) (*Permit, error) {
-	return firstPermit(e.acquire(ctx, 1, opts, false))
+	return firstPermit(watchForLeaks(e.acquire(ctx, 1, opts, false)))
 }
 
 // Do acquires a permit, calls fn with [Permit.Context], and releases the permit, even if fn panics.
@@ -123,9 +123,9 @@ type acquisition struct {
 	askedUntil int64
 }
 
-func (e *Expirable) newAcquisition(opName string, wanted int, options hold.Options) *acquisition {
+func (e *Expirable) newAcquisition(opName string, wanted int, options hold.Options) acquisition {
 	e.svc.Setup.CheckOptions(&options)
-	return &acquisition{
+	return acquisition{
 		sem:       e,
 		svc:       e.svc,
 		op:        opName,
@@ -170,9 +170,10 @@ func (a *acquisition) run(ctx context.Context, acquire, undo func() error) (perm
 		return nil, errs.Join(fmt.Errorf("%w: %s %s", errs.ErrClosed, a.op, errs.Quote(a.sem.Name())), undo())
 	}
 	for _, p := range permits {
-		tracker := p.grant.tracker
-		trackers = append(trackers, tracker)
-		p.parent = tracker.Enter(ctx)
+		if tracker := p.grant.tracker; tracker != nil { // there is an observer
+			trackers = append(trackers, tracker)
+			p.parent = tracker.Enter(ctx)
+		}
 	}
 	isComplete = true
 	return permits, nil

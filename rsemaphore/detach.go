@@ -85,7 +85,7 @@ func (e *Expirable) Resume(ctx context.Context, handle string, opts ...Option) (
 		_, err := e.obj.Mutate(ctx, opResume, r.restore(storedExpiry))
 		return err
 	}
-	return firstPermit(a.run(ctx, acquire, undo))
+	return firstPermit(watchForLeaks(a.run(ctx, acquire, undo)))
 }
 
 // resumer implements wait.Acquirer with permits_resume.lua.
