@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -135,7 +136,7 @@ func (l *Limiter) result(a answer, n int64) (r wait.Result) {
 
 // acquireOp returns the operation that requests a grant of n permits for each of the concatenated members.
 func (l *Limiter) acquireOp(n int64, members string) numbered.Operation {
-	return numbered.Operation{Verb: "acquire", Args: append([]any{n, members}, l.defaultRate...)}
+	return numbered.Operation{Verb: "acquire", Args: slices.Concat([]any{n, members}, l.defaultRate)}
 }
 
 // parseBusy decodes the refusal of a request for n permits.
