@@ -13,9 +13,9 @@ type Batch interface {
 	// Work returns what the batch would ask for now, or the zero value if that is no new work. See Client.WorkChanged.
 	Work() throttle.Work
 	// Build appends at most limit operations to the empty ops, and must not keep that slice. Only their Verb, Args, Grants,
-	// RetriedWithin and OnCancel are used. With Drop, an operation isn't retried for its own sake.
+	// RetriedWithin and OnCancel are used. OnCancel must not be Deliver. With Drop, an operation isn't retried for its own sake.
 	Build(ops []Operation, limit int) []Operation
-	// OnReplies is called once, with a reply for each operation.
+	// OnReplies is called once, with a reply for each operation. It must not keep the slice.
 	OnReplies([]Reply)
 	// OnStuck is called after each attempt that fails with an error that may never go away. Retries continue.
 	OnStuck(error)
@@ -77,8 +77,7 @@ func (q *queue) buildBatches(s *sender, next *script.Script, limit int) {
 	q.client.mu.Unlock()
 	n := 0
 	for end := len(s.ops) + limit; n < len(submitted) && len(s.ops) < end && submitted[n].target.script == next; n++ {
-		s.built = submitted[n].Build(emptied(s.built), limit)
-		s.ops = submitted[n].appendPending(s.ops, s.built)
+		s.build(submitted[n], limit)
 	}
 	q.batchSkipped = n == 0 && len(submitted) > 0
 	q.client.mu.Lock()
@@ -86,22 +85,24 @@ func (q *queue) buildBatches(s *sender, next *script.Script, limit int) {
 	q.batches = slices.Delete(q.batches, 0, n)
 }
 
-// appendPending appends the operations that the batch has built to ops.
-func (b submission) appendPending(ops []*pendingOp, operations []Operation) []*pendingOp {
-	if len(operations) == 0 {
+// build builds a batch, and appends its operations to s.ops.
+func (s *sender) build(b submission, limit int) {
+	s.built = b.Build(emptied(s.built), limit)
+	n := len(s.built)
+	if n == 0 {
 		b.OnReplies(nil)
-		return ops
+		return
 	}
-	built := &builtBatch{Batch: b.Batch, replies: make([]Reply, len(operations)), missing: len(operations)}
-	pending := make([]pendingOp, len(operations))
-	for i, op := range operations {
+	batch := &extend(&s.batches, 1)[0]
+	*batch = builtBatch{Batch: b.Batch, replies: extend(&s.replies, n), missing: n}
+	pending := extend(&s.pending, n)
+	for i, op := range s.built {
 		pending[i] = pendingOp{
-			canceled: true, batch: built, index: i,
+			canceled: true, batch: batch, index: i,
 			Target: b.target, Verb: op.Verb, Args: op.Args, Grants: op.Grants, RetriedWithin: op.RetriedWithin, OnCancel: op.OnCancel,
 		}
-		ops = append(ops, &pending[i])
+		s.ops = append(s.ops, &pending[i])
 	}
-	return ops
 }
 
 // finish records the reply to an operation. The last one calls OnReplies.

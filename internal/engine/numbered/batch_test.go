@@ -1,6 +1,7 @@
 package numbered
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -22,7 +23,7 @@ type additions struct {
 func (a additions) Build(ops []Operation, _ int) []Operation { return append(ops, a.ops...) }
 
 func (additions) Work() throttle.Work     { return throttle.Work{} }
-func (a additions) OnReplies(all []Reply) { a.replies <- all }
+func (a additions) OnReplies(all []Reply) { a.replies <- slices.Clone(all) }
 func (a additions) OnStuck(err error)     { a.t.Error(err) }
 
 // batch returns a batch that adds each number, and the channel for its replies.

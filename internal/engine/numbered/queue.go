@@ -134,6 +134,7 @@ func (q *queue) run() {
 			}
 			ops = ops[n:]
 		}
+		s.forgetOperations()
 	}
 }
 
@@ -161,7 +162,6 @@ func (q *queue) takeOperations(s *sender, limit int) (next *script.Script) {
 	case q.waiting.Len() > 0:
 		next = q.waiting.Front().Value.(*pendingOp).Target.script
 	}
-	s.ops = emptied(s.ops)
 	for args := 0; q.waiting.Len() > 0 && len(s.ops) < limit; {
 		p := q.waiting.Front().Value.(*pendingOp)
 		args += max(len(p.Args)-usualArgs, 0)

@@ -10,13 +10,31 @@ import (
 type sender struct {
 	turn    throttle.Turn
 	ops     []*pendingOp // of the next commands
-	built   []Operation  // of the last batch; see Batch.Build
 	command command      // the transport copies its arguments, and doesn't use it after an attempt has ended
+
+	// These belong to the batches among ops. The operations of a batch are never requeued, so they end with their command.
+	built   []Operation // of the last batch
+	batches []builtBatch
+	pending []pendingOp
+	replies []Reply
+}
+
+// forgetOperations empties the lists, after all of ops have been finished or requeued.
+func (s *sender) forgetOperations() {
+	s.ops, s.built = emptied(s.ops), emptied(s.built)
+	s.batches, s.pending, s.replies = emptied(s.batches), emptied(s.pending), emptied(s.replies)
 }
 
 func (s *sender) Poison() {
+	s.turn = throttle.Turn{}
+	s.forgetOperations()
 	s.command.reset(nil, nil, 0)
-	*s = sender{ops: emptied(s.ops), built: emptied(s.built), command: s.command}
+}
+
+// extend appends n zero elements to *s and returns them. If *s moves later, they stay where they are.
+func extend[T any](s *[]T, n int) []T {
+	*s = append(*s, make([]T, n)...)
+	return (*s)[len(*s)-n:]
 }
 
 // emptied returns s without its elements, which it zeroes.
