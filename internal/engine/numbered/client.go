@@ -34,6 +34,7 @@ type Client struct {
 	cfg       Config
 	id        string        // part of the keys of its records
 	recordTTL time.Duration // the constant, except in tests
+	storedTTL any           // of a record in Redis, in ms; converted once for the arguments of go-redis
 	lastSeq   atomic.Uint64 // sequence number of the last command
 
 	spareSenders  reuse.Pool[sender, *sender]
@@ -46,7 +47,8 @@ type Client struct {
 
 // New returns a client. It sends nothing.
 func New(c Config) *Client {
-	return &Client{cfg: c, id: rand.Text()[:15], recordTTL: recordTTL, queues: make(map[string]*queue)}
+	storedTTL := (recordTTL + c.Timeout).Milliseconds()
+	return &Client{cfg: c, id: rand.Text()[:15], recordTTL: recordTTL, storedTTL: storedTTL, queues: make(map[string]*queue)}
 }
 
 // Target is a key and the script that runs its operations.

@@ -129,18 +129,11 @@ func (c *command) givesWay(pause error) bool {
 func (c *command) buildCall() {
 	now := time.Now()
 	server, known := c.queue.client.cfg.Runner.Clocks.At(c.queue.key, now)
-	argv := append(emptied(c.call.Args), c.seq, (c.queue.client.recordTTL + c.queue.client.cfg.Timeout).Milliseconds())
+	argv := append(emptied(c.call.Args), c.seq, c.queue.client.storedTTL)
+	var deadline any = int64(0) // most operations share it, and each conversion allocates
 	for _, p := range c.ops {
-		deadline := int64(0)
-		// A recall has no deadline. If Redis skipped it as late, the record would forget which grants await an undo.
-		if known && p.Verb == verbRecall {
-			deadline = math.MaxInt64
-		} else if known {
-			timeout := c.queue.client.cfg.Timeout
-			if !p.Deadline.IsZero() && p.OnCancel != Deliver {
-				timeout = min(timeout, c.queue.deadline(p).Sub(now))
-			}
-			deadline = server + timeout.Milliseconds()
+		if at := c.deadlineOf(p, now, server); known && deadline != at {
+			deadline = at
 		}
 		argv = p.appendTo(append(argv, deadline))
 	}
@@ -149,6 +142,18 @@ func (c *command) buildCall() {
 		c.call = c.call.Replicated(c.isGrant)
 		c.call.IsNewHold = slices.ContainsFunc(c.ops, (*pendingOp).isNewHold)
 	}
+}
+
+// deadlineOf returns the deadline of p in ms of the server's clock, which reads server at the time now.
+func (c *command) deadlineOf(p *pendingOp, now time.Time, server int64) int64 {
+	if p.Verb == verbRecall { // if Redis skipped it as late, the record would forget which grants await an undo
+		return math.MaxInt64
+	}
+	timeout := c.queue.client.cfg.Timeout
+	if !p.Deadline.IsZero() && p.OnCancel != Deliver {
+		timeout = min(timeout, c.queue.deadline(p).Sub(now))
+	}
+	return server + timeout.Milliseconds()
 }
 
 // isNewHold reports whether p acquires permits, as opposed to extending them or charging a rate.
