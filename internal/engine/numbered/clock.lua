@@ -7,9 +7,10 @@
 -- Writes   nothing      Publishes  nothing
 -- Repeat   safe: it only reads
 
--- Arithmetic converts a string at half the cost of tonumber, so frequent operations write s + 0.
 local clock = redis.call('TIME')
-local now = clock[1] * 1000 + math.floor(clock[2] / 1000) -- in ms
+local now_text = clock[1] .. string.sub('00000' .. clock[2], -6, -4) -- in ms
+-- Arithmetic converts a string at half the cost of tonumber, so frequent operations write s + 0.
+local now = now_text + 0
 
 -- format_int formats an integer without an exponent, faster than redis.call does. n must have no fraction, which
 -- Lua 5.4 rejects. '%d' is faster than '%.0f' but may have only 32 bits, so a time is formatted in two parts.
@@ -24,4 +25,3 @@ local function format_int(n)
   local low = n % 1e9
   return string.format('%d%09d', (n - low) / 1e9, low)
 end
-local now_text = format_int(now)

@@ -17,7 +17,7 @@
 -- Publishes  nothing
 -- Repeat   safe: a duplicate finds its own number and gets the same results. An older
 --          command finds a higher number and runs nothing
-local record, this_command = KEYS[2], ARGV[1] + 0
+local record = KEYS[2]
 
 if ARGV[3] == '0' then
   return now_text .. ' 0 '
@@ -25,14 +25,14 @@ end
 local recorded = redis.call('GET', record)
 if recorded then
   local last = string.match(recorded, '^(%d+) ')
-  if tonumber(last) >= this_command then
+  if last + 0 >= ARGV[1] + 0 then
     redis.call('PEXPIRE', record, ARGV[2])
     return now_text .. ' ' .. recorded
   end
 end
 -- This SET changes nothing, and shows whether Redis is out of memory. If it fails for another reason, such as the
 -- ACL, no operation may run. The write that WAIT needs is the record, which perform.lua always stores.
-local probe = redis.pcall('SET', record, '0 ', 'PX', ARGV[2], recorded and 'NX' or 'XX')
+local probe = redis.pcall('SET', record, '0 ', recorded and 'NX' or 'XX')
 local refusal = probe and probe.err
 local memory_is_full = refusal and string.find(refusal, 'OOM command')
 if refusal and not memory_is_full then
