@@ -13,7 +13,8 @@ type Batch interface {
 	// Work returns what the batch would ask for now, or the zero value if that is no new work. See Client.WorkChanged.
 	Work() throttle.Work
 	// Build appends at most limit operations to the empty ops, and must not keep that slice. Only their Verb, Args, Grants,
-	// RetriedWithin and OnCancel are used. OnCancel must not be Deliver. With Drop, an operation isn't retried for its own sake.
+	// RetriedWithin and OnCancel are used. OnCancel must not be Deliver. With Drop, an operation isn't retried for its
+	// own sake.
 	Build(ops []Operation, limit int) []Operation
 	// OnReplies is called once, with a reply for each operation. It must not keep the slice.
 	OnReplies([]Reply)
@@ -68,9 +69,9 @@ func (c *Client) LastError(t *Target) error {
 	return nil
 }
 
-// buildBatches builds the first batches that use the script next, until they have limit operations, and appends those to s.ops. They have
-// a limit of their own, so that a backlog of other operations cannot starve them. A batch that is submitted meanwhile is left
-// for the next command.
+// buildBatches builds the first batches that use the script next, until they have limit operations, and appends those to
+// s.ops. They have a limit of their own, so that a backlog of other operations cannot starve them. A batch that is submitted
+// meanwhile is left for the next command.
 func (q *queue) buildBatches(s *sender, next *script.Script, limit int) {
 	q.client.mu.Lock()
 	submitted := q.batches // only this goroutine removes any

@@ -99,8 +99,8 @@ func (c candidates) allLocked(yield func(*waiter) bool) {
 	}
 }
 
-// addFittingLocked adds the first candidates, and reports whether that was all of them. If they
-// may be too large, it also adds the next ones that are not. smallest is the least size among them.
+// addFittingLocked adds the first candidates, and reports whether that was all of them. If they may be too large, it also
+// adds the next ones that are not. smallest is the least size among them.
 func (a *ask) addFittingLocked(c candidates, smallest int64, limit int) (complete bool) {
 	q := a.queue
 	if smallest > c.size {
