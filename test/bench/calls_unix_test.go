@@ -64,23 +64,23 @@ var calls = []call{
 	}, 230},
 	{"permit", func(ctx context.Context, c *holdfast.Client, name string) error {
 		return c.ExpirableSemaphore(name).WithLimit(3).Do(ctx, nothing)
-	}, 183},
+	}, 136},
 	{"semaphore", func(ctx context.Context, c *holdfast.Client, name string) error {
 		s := c.Semaphore(name).WithDefault(3)
 		if err := s.Acquire(ctx, 1); err != nil {
 			return err
 		}
 		return s.Release(ctx, 1)
-	}, 170},
+	}, 125},
 	{"latch", func(ctx context.Context, c *holdfast.Client, name string) error {
 		l := c.Latch(name)
 		_, err := l.TrySetCount(ctx, 1)
 		return errors.Join(err, l.CountDown(ctx))
-	}, 110},
+	}, 88},
 	{"limiter", func(ctx context.Context, c *holdfast.Client, name string) error {
 		d, err := c.RateLimiter(name, rlimiter.Default(rlimiter.Overall, unreached, time.Second)).Allow(ctx, 1)
 		return unlessRefused(d.Allowed, err)
-	}, 90},
+	}, 74},
 	{"quota", func(ctx context.Context, c *holdfast.Client, name string) error {
 		d, err := c.Quota(name, rquota.Rate("second", unreached, time.Second)).Allow(ctx)
 		return unlessRefused(d.Allowed, err)
