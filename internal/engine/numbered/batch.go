@@ -12,10 +12,11 @@ import (
 type Batch interface {
 	// Work returns what the batch would ask for now, or the zero value if that is no new work. See Client.WorkChanged.
 	Work() throttle.Work
-	// Build returns at most limit operations, possibly none. Only their Verb, Args, Grants, RetriedWithin and OnCancel are used.
-	// With Drop, an operation isn't retried for its own sake.
-	Build(limit int) []Operation
-	// OnReplies is called once, with a reply for each operation.
+	// Build appends at most limit operations to the empty ops, and must not keep that slice. Only their Verb, Args, Grants,
+	// RetriedWithin and OnCancel are used. OnCancel must not be Deliver. With Drop, an operation isn't retried for its
+	// own sake.
+	Build(ops []Operation, limit int) []Operation
+	// OnReplies is called once, with a reply for each operation. It must not keep the slice.
 	OnReplies([]Reply)
 	// OnStuck is called after each attempt that fails with an error that may never go away. Retries continue.
 	OnStuck(error)
@@ -68,41 +69,41 @@ func (c *Client) LastError(t *Target) error {
 	return nil
 }
 
-// buildBatches builds the first batches that use script s, until they have limit operations, and appends those to ops. They have
-// a limit of their own, so that a backlog of other operations cannot starve them. A batch that is submitted meanwhile is left
-// for the next command.
-func (q *queue) buildBatches(ops []*pendingOp, s *script.Script, limit int) []*pendingOp {
+// buildBatches builds the first batches that use the script next, until they have limit operations, and appends those to
+// s.ops. They have a limit of their own, so that a backlog of other operations cannot starve them. A batch that is submitted
+// meanwhile is left for the next command.
+func (q *queue) buildBatches(s *sender, next *script.Script, limit int) {
 	q.client.mu.Lock()
 	submitted := q.batches // only this goroutine removes any
 	q.client.mu.Unlock()
 	n := 0
-	for end := len(ops) + limit; n < len(submitted) && len(ops) < end && submitted[n].target.script == s; n++ {
-		ops = submitted[n].build(ops, limit)
+	for end := len(s.ops) + limit; n < len(submitted) && len(s.ops) < end && submitted[n].target.script == next; n++ {
+		s.build(submitted[n], limit)
 	}
 	q.batchSkipped = n == 0 && len(submitted) > 0
 	q.client.mu.Lock()
 	defer q.client.mu.Unlock()
 	q.batches = slices.Delete(q.batches, 0, n)
-	return ops
 }
 
-// build appends the batch's operations to ops.
-func (b submission) build(ops []*pendingOp, limit int) []*pendingOp {
-	operations := b.Build(limit)
-	if len(operations) == 0 {
+// build builds a batch, and appends its operations to s.ops.
+func (s *sender) build(b submission, limit int) {
+	s.built = b.Build(emptied(s.built), limit)
+	n := len(s.built)
+	if n == 0 {
 		b.OnReplies(nil)
-		return ops
+		return
 	}
-	built := &builtBatch{Batch: b.Batch, replies: make([]Reply, len(operations)), missing: len(operations)}
-	pending := make([]pendingOp, len(operations))
-	for i, op := range operations {
+	batch := &extend(&s.batches, 1)[0]
+	*batch = builtBatch{Batch: b.Batch, replies: extend(&s.replies, n), missing: n}
+	pending := extend(&s.pending, n)
+	for i, op := range s.built {
 		pending[i] = pendingOp{
-			canceled: true, batch: built, index: i,
+			canceled: true, batch: batch, index: i,
 			Target: b.target, Verb: op.Verb, Args: op.Args, Grants: op.Grants, RetriedWithin: op.RetriedWithin, OnCancel: op.OnCancel,
 		}
-		ops = append(ops, &pending[i])
+		s.ops = append(s.ops, &pending[i])
 	}
-	return ops
 }
 
 // finish records the reply to an operation. The last one calls OnReplies.

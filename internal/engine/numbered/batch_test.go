@@ -1,6 +1,7 @@
 package numbered
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -19,9 +20,10 @@ type additions struct {
 	replies chan []Reply
 }
 
+func (a additions) Build(ops []Operation, _ int) []Operation { return append(ops, a.ops...) }
+
 func (additions) Work() throttle.Work     { return throttle.Work{} }
-func (a additions) Build(int) []Operation { return a.ops }
-func (a additions) OnReplies(all []Reply) { a.replies <- all }
+func (a additions) OnReplies(all []Reply) { a.replies <- slices.Clone(all) }
 func (a additions) OnStuck(err error)     { a.t.Error(err) }
 
 // batch returns a batch that adds each number, and the channel for its replies.
