@@ -95,7 +95,7 @@ func (l *Latch) TrySetCount(ctx context.Context, n int64) (bool, error) {
 	if n < 0 || n > maxCount {
 		return false, l.obj.Invalid(opName, "%d is not between 0 and 2^53", n)
 	}
-	return l.mutate(ctx, opName, numbered.Operation{Verb: "set", Args: []any{n, l.channel}}, codePublishDenied)
+	return l.mutate(ctx, opName, numbered.Operation{Verb: "set", Args: script.ArgsOf(n, l.channel)}, codePublishDenied)
 }
 
 // CountDown decrements the count, and wakes all waiters when it reaches zero. On an open latch it does
@@ -112,7 +112,7 @@ func (l *Latch) TrySetCount(ctx context.Context, n int64) (bool, error) {
 //
 // [logs]: https://github.com/holdfast-go/holdfast/blob/main/docs/logs.md#other-errors
 func (l *Latch) CountDown(ctx context.Context) error {
-	op := numbered.Operation{Verb: "countdown", Args: []any{l.channel}, OnCancel: numbered.Deliver}
+	op := numbered.Operation{Verb: "countdown", Args: script.ArgsOf(l.channel), OnCancel: numbered.Deliver}
 	_, err := l.mutate(ctx, "count down latch", op, codeZeroPublishDenied)
 	return err
 }
@@ -123,7 +123,7 @@ func (l *Latch) CountDown(ctx context.Context) error {
 //
 // It returns the errors of [Latch.TrySetCount].
 func (l *Latch) Delete(ctx context.Context) (bool, error) {
-	return l.mutate(ctx, "delete latch", numbered.Operation{Verb: "delete", Args: []any{l.channel}, Essential: true}, codePublishDenied)
+	return l.mutate(ctx, "delete latch", numbered.Operation{Verb: "delete", Args: script.ArgsOf(l.channel), Essential: true}, codePublishDenied)
 }
 
 // mutate runs op and reports whether it changed anything. deniedCode is op's reply when Redis rejects PUBLISH.

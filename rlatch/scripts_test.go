@@ -41,20 +41,20 @@ func newBench(t *testing.T, name string) *bench {
 }
 
 func (b *bench) set(n int64) numbered.Operation {
-	return numbered.Operation{Verb: "set", Args: []any{n, b.channel}}
+	return numbered.Operation{Verb: "set", Args: script.ArgsOf(n, b.channel)}
 }
 
 func (b *bench) countDown() numbered.Operation {
-	return numbered.Operation{Verb: "countdown", Args: []any{b.channel}}
+	return numbered.Operation{Verb: "countdown", Args: script.ArgsOf(b.channel)}
 }
 
 func (b *bench) remove() numbered.Operation {
-	return numbered.Operation{Verb: "delete", Args: []any{b.channel}}
+	return numbered.Operation{Verb: "delete", Args: script.ArgsOf(b.channel)}
 }
 
 func (b *bench) run(s numbered.Operation) string {
 	b.t.Helper()
-	return b.Run(s.Verb.(string), s.Args...)
+	return b.Run(s.Verb, s.Args)
 }
 
 func (b *bench) check(seen ...any) int64 {

@@ -7,11 +7,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/numbered"
 	"github.com/holdfast-go/holdfast/internal/engine/object"
@@ -113,7 +113,7 @@ func (q *acquirer) Decode(a *wait.Attempt, reply numbered.Reply) wait.Result {
 }
 
 func (q *acquirer) Undo(a *wait.Attempt, from, to int) numbered.Operation {
-	return q.limiter.passOn(numbered.Operation{Verb: "undo", Args: []any{concat(a.IDs[from:to])}})
+	return q.limiter.passOn(numbered.Operation{Verb: "undo", Args: script.ArgsOf(concat(a.IDs[from:to]))})
 }
 
 func concat(members []wait.ID) string {
@@ -136,7 +136,7 @@ func (l *Limiter) result(a answer, n int64) (r wait.Result) {
 
 // acquireOp returns the operation that requests a grant of n permits for each of the concatenated members.
 func (l *Limiter) acquireOp(n int64, members string) numbered.Operation {
-	return numbered.Operation{Verb: "acquire", Args: slices.Concat([]any{n, members}, l.defaultRate)}
+	return numbered.Operation{Verb: "acquire", Args: script.ArgsOf(n, members, l.defaultRate)}
 }
 
 // parseBusy decodes the refusal of a request for n permits.

@@ -51,8 +51,12 @@ func (l *Limiter) warnOfStoredRate(detail string, site hold.CallSite) {
 	if !differs {
 		return
 	}
+	var fields []string
+	for field := range l.defaultRate.All() {
+		fields = append(fields, string(field))
+	}
 	l.obj.Svc.WarnStoredLimit(core.StoredLimit{
-		Kind: "limiter", Name: l.Name(), Stored: describeRate(strings.Split(stored, ",")), Default: describeRate(strings.Fields(l.defaultText)),
+		Kind: "limiter", Name: l.Name(), Stored: describeRate(strings.Split(stored, ",")), Default: describeRate(fields),
 		Remedy: "call EnsureRate with the default, or use Client.Quota under a new name, because a quota stores no rate", Site: site,
 	})
 }

@@ -84,7 +84,7 @@ const maxRate = 1 << 53
 const opSetRate = "set rate of limiter"
 
 // rateArgs validates a rate and returns it as script arguments. Durations are rounded up to whole milliseconds.
-func (l *Limiter) rateArgs(k Kind, n int64, per time.Duration, opts []RateOption) ([]any, error) {
+func (l *Limiter) rateArgs(k Kind, n int64, per time.Duration, opts []RateOption) (script.Args, error) {
 	c := hold.Apply(&Config{Kind: k, Rate: n, Interval: lease.Round(per)}, opts)
 	switch {
 	case k != Overall && k != PerClient:
@@ -110,7 +110,7 @@ func (l *Limiter) rateArgs(k Kind, n int64, per time.Duration, opts []RateOption
 	if c.KeepAlive != per {
 		l.obj.Svc.Setup.CheckUnit("KeepAlive", c.KeepAlive)
 	}
-	return []any{c.Rate, c.Interval.Milliseconds(), int(c.Kind), lease.Round(c.KeepAlive).Milliseconds()}, nil
+	return script.ArgsOf(c.Rate, c.Interval.Milliseconds(), int(c.Kind), lease.Round(c.KeepAlive).Milliseconds()), nil
 }
 
 // TrySetRate sets a rate of n permits per interval, unless a rate is already set, and reports whether
@@ -162,7 +162,7 @@ func (l *Limiter) configure(ctx context.Context, mode string, k Kind, n int64, p
 	if err != nil {
 		return false, err
 	}
-	reply, err := l.obj.Mutate(ctx, opSetRate, l.passOn(numbered.Operation{Verb: "rate", Args: append([]any{mode}, args...)}))
+	reply, err := l.obj.Mutate(ctx, opSetRate, l.passOn(numbered.Operation{Verb: "rate", Args: script.ArgsOf(mode, args)}))
 	return reply.N == 1, err
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/numbered"
 )
@@ -40,7 +41,7 @@ func (l *Limiter) Release(ctx context.Context, n int64) error {
 	}
 	subject := l.subject(ctx, n)
 	for {
-		op := numbered.Operation{Verb: "release", Args: []any{n}, OnCancel: numbered.Deliver}
+		op := numbered.Operation{Verb: "release", Args: script.ArgsOf(n), OnCancel: numbered.Deliver}
 		reply, err := l.obj.Mutate(ctx, opName, l.passOn(op))
 		switch {
 		case errors.Is(err, errs.ErrUncertain), errors.Is(err, errs.ErrUnavailable):

@@ -45,19 +45,19 @@ func newBench(t *testing.T) *bench {
 const granted = numbered.Granted
 
 func operation(do string, args ...any) numbered.Operation {
-	return numbered.Operation{Verb: do, Args: args}
+	return numbered.Operation{Verb: do, Args: script.ArgsOf(args...)}
 }
 
 func (b *bench) setRate(mode string, c Config) numbered.Operation {
 	b.t.Helper()
 	args, err := b.rateArgs(c.Kind, c.Rate, c.Interval, []RateOption{KeepAlive(c.KeepAlive)})
 	require.NoError(b.t, err)
-	return operation("rate", append([]any{mode}, args...)...)
+	return operation("rate", mode, args)
 }
 
 func (b *bench) run(s numbered.Operation) int64 {
 	b.t.Helper()
-	code, _, _ := strings.Cut(b.Run(s.Verb.(string), s.Args...), ":")
+	code, _, _ := strings.Cut(b.Run(s.Verb, s.Args), ":")
 	n, err := strconv.ParseInt(code, 10, 64)
 	require.NoError(b.t, err)
 	return n
@@ -266,7 +266,7 @@ func TestOneOperationGrantsAndUndoesSeveralRequests(t *testing.T) {
 	b.run(b.setRate("try", Config{Rate: 10, Interval: time.Hour}))
 	q, attempt := b.newAcquirer(), &wait.Attempt{Wanted: 3, Count: 5}
 	op := q.Acquire(attempt)
-	_, detail, _ := strings.Cut(b.Run(op.Verb.(string), op.Args...), ":")
+	_, detail, _ := strings.Cut(b.Run(op.Verb, op.Args), ":")
 	a, err := b.parseAnswer(numbered.Reply{Detail: detail})
 	require.NoError(t, err)
 	require.Equal(t, 3, a.granted)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/numbered"
 	"github.com/holdfast-go/holdfast/internal/engine/object"
@@ -138,7 +139,7 @@ func (q *acquirer) Acquire(a *wait.Attempt) numbered.Operation {
 	quota := q.quota
 	q.maxDelay = quota.maxDelay()
 	noteLife := min(quota.obj.Svc.Waits.Poll, maxPeriod) + jitter
-	args := []any{quota.set(), quota.lead().Microseconds(), a.Wanted, a.Count, a.Follows, noteLife.Microseconds()}
+	args := script.ArgsOf(quota.set(), quota.lead().Microseconds(), a.Wanted, a.Count, a.Follows, noteLife.Microseconds())
 	return numbered.Operation{Verb: "acquire", Args: quota.appendLimits(args, q.costs, quota.serverTime())}
 }
 

@@ -94,8 +94,8 @@ const header = 2
 // decide runs allow.lua with send. It does so again if the server's clock is too far off for a calendar.
 func (q *Quota) decide(costs []int64, mode string, send func(script.Call) (script.Reply, error)) (Decision, error) {
 	for now := q.serverTime(); ; {
-		argv := q.appendLimits(append(make([]any, 0, 2+len(costs)), q.set(), mode), costs, now)
-		reply, err := send(script.NewCall(allowScript, []string{q.obj.RedisKey()}, argv...))
+		args := q.appendLimits(make(script.Args, 0, 512).With(q.set(), mode), costs, now)
+		reply, err := send(script.NewCall(allowScript, []string{q.obj.RedisKey()}, args))
 		if err != nil {
 			return Decision{}, err
 		}

@@ -129,7 +129,7 @@ func (g *Grant) record(corrections []correction, reply numbered.Reply) {
 func (q *Quota) correctOp(corrections []correction) numbered.Operation {
 	op, now := numbered.Operation{Verb: "correct", OnCancel: numbered.Deliver}, q.serverTime()
 	for _, c := range corrections {
-		op.Args = append(op.Args, c.epoch, c.count, c.at, q.limits[c.charge.limit].argument(c.change, now))
+		op.Args = op.Args.With(c.epoch, c.count, c.at, q.limits[c.charge.limit].argument(c.change, now))
 	}
 	return q.passOn(op)
 }

@@ -150,11 +150,11 @@ func (q *Quota) serverTime() time.Time {
 }
 
 // appendLimits appends the argument of each limit, with its cost.
-func (q *Quota) appendLimits(argv []any, costs []int64, now time.Time) []any {
+func (q *Quota) appendLimits(args script.Args, costs []int64, now time.Time) script.Args {
 	for i, l := range q.limits {
-		argv = append(argv, l.argument(costs[i], now))
+		args = args.With(l.argument(costs[i], now))
 	}
-	return argv
+	return args
 }
 
 // subject returns the subject of the events about one call.

@@ -82,7 +82,7 @@ func (s counter) trySet(ctx context.Context, n, ttl int64) (bool, error) {
 	if err := cmp.Or(s.validateCount(opSet, n, 0), s.validateStored(opSet)); err != nil {
 		return false, err
 	}
-	return s.mutate(ctx, opSet, s.passOn(numbered.Operation{Verb: "set", Args: []any{n, s.channel, ttl}}))
+	return s.mutate(ctx, opSet, s.passOn(numbered.Operation{Verb: "set", Args: script.ArgsOf(n, s.channel, ttl)}))
 }
 
 // AddPermits changes the number of permits by n, which may be negative. If the number of free permits
@@ -116,7 +116,7 @@ func (s counter) Expire(ctx context.Context, d time.Duration) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	return s.mutate(ctx, "expire", numbered.Operation{Verb: "expire", Args: []any{ttl}, Essential: true})
+	return s.mutate(ctx, "expire", numbered.Operation{Verb: "expire", Args: script.ArgsOf(ttl), Essential: true})
 }
 
 // Delete removes the semaphore and reports whether it existed. The acquired permits of an Expirable are removed with
@@ -138,7 +138,7 @@ func (s counter) Delete(ctx context.Context) (bool, error) {
 
 // addOp returns the operation that adds n free permits. With ifExists it does not create the key.
 func (s counter) addOp(n int64, ifExists bool, onCancel numbered.OnCancel) numbered.Operation {
-	return numbered.Operation{Verb: "add", Args: []any{n, s.channel, ifExists}, OnCancel: onCancel}
+	return numbered.Operation{Verb: "add", Args: script.ArgsOf(n, s.channel, ifExists), OnCancel: onCancel}
 }
 
 // mutate runs an operation on the number or its key, and reports whether the operation applied.

@@ -56,7 +56,7 @@ func (s *counter) setDefault(n int64) {
 // applyDefault wraps op in default.lua or permits_default.lua, if the semaphore has a default.
 func (s counter) applyDefault(op numbered.Operation) numbered.Operation {
 	if s.defaultPermits != 0 {
-		op.Args = append([]any{s.defaultPermits, s.channel, op.Verb}, op.Args...)
+		op.Args = script.ArgsOf(s.defaultPermits, s.channel, op.Verb, op.Args)
 		op.Verb = "with_default"
 	}
 	return op

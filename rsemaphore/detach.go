@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/numbered"
 	"github.com/holdfast-go/holdfast/internal/engine/object"
@@ -97,12 +98,12 @@ type resumer struct {
 
 // restore returns the operation that undoes a resume. expiry is the detail of its reply, or empty if there was no reply.
 func (r resumer) restore(expiry string) numbered.Operation {
-	return numbered.Operation{Verb: "restore", Args: []any{string(r.to), string(r.from), expiry, r.channel}, OnCancel: numbered.Deliver}
+	return numbered.Operation{Verb: "restore", Args: script.ArgsOf(string(r.to), string(r.from), expiry, r.channel), OnCancel: numbered.Deliver}
 }
 
 func (r resumer) Acquire(a *wait.Attempt) numbered.Operation {
 	a.IDs = []id{r.to}
-	return numbered.Operation{Verb: "resume", Args: []any{string(r.from), string(r.to), r.lease.Milliseconds()}}
+	return numbered.Operation{Verb: "resume", Args: script.ArgsOf(string(r.from), string(r.to), r.lease.Milliseconds())}
 }
 
 func (r resumer) Decode(_ *wait.Attempt, reply numbered.Reply) wait.Result {

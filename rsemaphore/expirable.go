@@ -78,7 +78,7 @@ func (e *Expirable) SetPermits(ctx context.Context, n int64) error {
 	if err := cmp.Or(e.validateCount(opSet, n, 0), e.validateStored(opSet)); err != nil {
 		return err
 	}
-	_, err := e.mutate(ctx, opSet, e.passOn(numbered.Operation{Verb: "total", Args: []any{n, e.channel}}))
+	_, err := e.mutate(ctx, opSet, e.passOn(numbered.Operation{Verb: "total", Args: script.ArgsOf(n, e.channel)}))
 	return err
 }
 
@@ -145,7 +145,7 @@ func (e *Expirable) Extend(ctx context.Context, id string, d time.Duration) erro
 }
 
 func (e *Expirable) extend(ctx context.Context, i id, d time.Duration) error {
-	op := numbered.Operation{Verb: "extend", Args: []any{string(i), d.Milliseconds(), e.channel}, Grants: true, Essential: true}
+	op := numbered.Operation{Verb: "extend", Args: script.ArgsOf(string(i), d.Milliseconds(), e.channel), Grants: true, Essential: true}
 	const opName = "extend a permit of"
 	own, ok := e.registry.beginExtend(permitKey{e.obj.RedisKey(), i})
 	if !ok {

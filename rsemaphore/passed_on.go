@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/engine/numbered"
 )
 
@@ -119,13 +120,13 @@ func (g *grant) isFixed() bool { return g.lease.Renew == nil }
 // abandonOp returns the operation that releases the permits of one semaphore, except those that were passed on.
 func abandonOp(grants []*grant) numbered.Operation {
 	e := grants[0].sem
-	args := []any{e.channel}
+	args := script.ArgsOf(e.channel)
 	for _, g := range grants {
 		var asked int64
 		if g.isFixed() {
 			asked = g.askedUntil.Load()
 		}
-		args = append(args, string(g.id), asked)
+		args = args.With(string(g.id), asked)
 	}
 	return e.passOn(e.applyDefault(numbered.Operation{Verb: "abandon", Args: args, OnCancel: numbered.Deliver}))
 }

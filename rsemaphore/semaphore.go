@@ -153,7 +153,7 @@ func (s *Semaphore) subject(ctx context.Context, n int64) hold.Subject {
 type countAcquirer struct{ sem *Semaphore }
 
 func (c countAcquirer) Acquire(a *wait.Attempt) numbered.Operation {
-	return c.sem.applyDefault(numbered.Operation{Verb: "acquire", Args: []any{a.Wanted, a.Count}})
+	return c.sem.applyDefault(numbered.Operation{Verb: "acquire", Args: script.ArgsOf(a.Wanted, a.Count)})
 }
 
 func (c countAcquirer) Decode(a *wait.Attempt, reply numbered.Reply) wait.Result {

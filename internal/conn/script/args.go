@@ -16,9 +16,16 @@ const (
 	maxNumberSize = 20
 )
 
-// With appends copies of values, which must be strings, byte slices, booleans or integers of type int, int64 or uint64.
+// ArgsOf returns copies of values, as With takes them.
+func ArgsOf(values ...any) Args { return make(Args, 0, maxSize(values)).With(values...) }
+
+// With appends copies of values, which must be strings, byte slices, booleans, integers of type int, int64 or uint64, or Args.
 func (a Args) With(values ...any) Args {
 	for _, value := range values {
+		if several, ok := value.(Args); ok {
+			a = append(a, several...)
+			continue
+		}
 		start := len(a)
 		a = append(a, make([]byte, lengthSize)...)
 		switch v := value.(type) {
@@ -53,6 +60,8 @@ func maxSize(values []any) (size int) {
 			size += lengthSize + len(v)
 		case []byte:
 			size += lengthSize + len(v)
+		case Args:
+			size += len(v)
 		default:
 			size += lengthSize + maxNumberSize
 		}

@@ -18,11 +18,11 @@ func textsOf(args Args) (texts []string) {
 func TestArgumentsBecomeTheTextsThatRedisGets(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("\x00\xff", 1<<16)
-	values := []any{"", long, []byte("a b"), []byte(nil), -7, int64(math.MinInt64), uint64(math.MaxUint64), true, false}
+	values := []any{"", long, []byte("a b"), []byte(nil), -7, int64(math.MinInt64), uint64(math.MaxUint64), true, false, ArgsOf(1, "")}
 	args := NewCall(nil, nil, values...).Args
 
-	require.Equal(t, []string{"", long, "a b", "", "-7", "-9223372036854775808", "18446744073709551615", "1", "0"}, textsOf(args))
-	require.Equal(t, len(values), args.Len())
+	require.Equal(t, []string{"", long, "a b", "", "-7", "-9223372036854775808", "18446744073709551615", "1", "0", "1", ""}, textsOf(args))
+	require.Equal(t, len(values)+1, args.Len())
 	require.LessOrEqual(t, len(args), maxSize(values))
 }
 

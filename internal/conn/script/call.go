@@ -34,12 +34,12 @@ type Call struct {
 // NewCall returns a call. There must be at least one key. If it matters whether the call has run, there must be an
 // argument too, through which the transport counts its runs. [Args.With] has the types of argv.
 func NewCall(s *Script, keys []string, argv ...any) Call {
-	return Call{Script: s, Keys: keys, Args: make(Args, 0, maxSize(argv)).With(argv...)}
+	return Call{Script: s, Keys: keys, Args: ArgsOf(argv...)}
 }
 
 // Extended returns the call with s in place of its script, and with further arguments.
 func (c Call) Extended(s *Script, argv ...any) Call {
-	c.Script, c.Args = s, slices.Grow(slices.Clip(c.Args), maxSize(argv)).With(argv...)
+	c.Script, c.Args = s, slices.Clip(c.Args).With(argv...)
 	return c
 }
 

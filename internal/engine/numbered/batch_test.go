@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/conn/throttle"
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
@@ -30,7 +31,7 @@ func (a additions) OnStuck(err error)     { a.t.Error(err) }
 func (n *counter) batch(numbers ...int64) (Batch, <-chan []Reply) {
 	b := additions{t: n.t, replies: make(chan []Reply, 1)}
 	for _, by := range numbers {
-		b.ops = append(b.ops, Operation{Verb: "add", Args: []any{by}, OnCancel: Resolve})
+		b.ops = append(b.ops, Operation{Verb: "add", Args: script.ArgsOf(by), OnCancel: Resolve})
 	}
 	return b, b.replies
 }

@@ -34,7 +34,6 @@ type Client struct {
 	cfg       Config
 	id        string        // part of the keys of its records
 	recordTTL time.Duration // the constant, except in tests
-	storedTTL any           // of a record in Redis, in ms; converted once for the arguments of go-redis
 	lastSeq   atomic.Uint64 // sequence number of the last command
 
 	spareSenders  reuse.Pool[sender, *sender]
@@ -47,8 +46,7 @@ type Client struct {
 
 // New returns a client. It sends nothing.
 func New(c Config) *Client {
-	storedTTL := (recordTTL + c.Timeout).Milliseconds()
-	return &Client{cfg: c, id: rand.Text()[:15], recordTTL: recordTTL, storedTTL: storedTTL, queues: make(map[string]*queue)}
+	return &Client{cfg: c, id: rand.Text()[:15], recordTTL: recordTTL, queues: make(map[string]*queue)}
 }
 
 // Target is a key and the script that runs its operations.
@@ -74,9 +72,9 @@ func (c *Client) recordKey(key string) string { return keys.Private(key, "last:"
 // Operation is one request to change a key.
 type Operation struct {
 	Target *Target
-	// Verb is the operation's name in the script. It is a string, which becomes an argument of go-redis without an allocation.
-	Verb any
-	Args []any
+	// Verb is the operation's name in the script.
+	Verb string
+	Args script.Args
 	// Deadline limits how long the caller waits. The operation doesn't run after it, unless OnCancel is Deliver.
 	// If it is zero, the caller waits until its context is canceled. See also script.Runner.Postpone.
 	Deadline time.Time
@@ -148,7 +146,7 @@ type Reply struct {
 // is closed.
 func (c *Client) Do(ctx context.Context, op Operation) Reply {
 	if op.Undoes > 0 {
-		op.Verb, op.Args = "undo_if_recorded", append([]any{op.Undoes, op.Verb}, op.Args...)
+		op.Verb, op.Args = "undo_if_recorded", script.ArgsOf(op.Undoes, op.Verb, op.Args)
 	}
 	p := &pendingOp{Operation: op, reply: make(chan Reply, 1)}
 	if op.isNew() {

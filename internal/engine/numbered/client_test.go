@@ -51,7 +51,7 @@ func newCounter(t *testing.T) *counter {
 }
 
 func (n *counter) operation(onCancel OnCancel, by int64) Operation {
-	return Operation{Target: n.target, Verb: "add", Args: []any{by}, Deadline: time.Now().Add(redistest.Hang), OnCancel: onCancel}
+	return Operation{Target: n.target, Verb: "add", Args: script.ArgsOf(by), Deadline: time.Now().Add(redistest.Hang), OnCancel: onCancel}
 }
 
 func (n *counter) add(ctx context.Context, onCancel OnCancel, by int64) Reply {

@@ -28,9 +28,9 @@ type command struct {
 	isGrant func(val any) bool // the method grants
 }
 
-// reset makes c a new command, and keeps the memory of its arguments.
+// reset makes c a new command.
 func (c *command) reset(q *queue, ops []*pendingOp, seq uint64) {
-	*c = command{queue: q, ops: ops, seq: seq, call: script.Call{Args: emptied(c.call.Args)}, isGrant: c.isGrant}
+	*c = command{queue: q, ops: ops, seq: seq, isGrant: c.isGrant}
 	if c.isGrant == nil {
 		c.isGrant = c.grants
 	}
@@ -125,19 +125,26 @@ func (c *command) givesWay(pause error) bool {
 	return c.queue.waiting.Len() > 0 || slices.ContainsFunc(c.ops, func(p *pendingOp) bool { return !p.canceled })
 }
 
+// usualHeaderSize is enough for what precedes the arguments of an operation, also of a command's first.
+const usualHeaderSize = 80
+
 // buildCall builds the call. Retries reuse it, so they carry the same deadlines.
 func (c *command) buildCall() {
 	now := time.Now()
 	server, known := c.queue.client.cfg.Runner.Clocks.At(c.queue.key, now)
-	argv := append(emptied(c.call.Args), c.seq, c.queue.client.storedTTL)
-	var deadline any = int64(0) // most operations share it, and each conversion allocates
+	size := 0
 	for _, p := range c.ops {
-		if at := c.deadlineOf(p, now, server); known && deadline != at {
-			deadline = at
-		}
-		argv = p.appendTo(append(argv, deadline))
+		size += usualHeaderSize + len(p.Args)
 	}
-	c.call = script.NewCall(c.ops[0].Target.script, c.ops[0].Target.keys, argv...)
+	args := make(script.Args, 0, size).With(c.seq, (c.queue.client.recordTTL + c.queue.client.cfg.Timeout).Milliseconds())
+	for _, p := range c.ops {
+		deadline := int64(0)
+		if known {
+			deadline = c.deadlineOf(p, now, server)
+		}
+		args = p.appendTo(args.With(deadline))
+	}
+	c.call = script.Call{Script: c.ops[0].Target.script, Keys: c.ops[0].Target.keys, Args: args}
 	if c.queue.client.isReplicated(c.ops[0].Target) && slices.ContainsFunc(c.ops, func(p *pendingOp) bool { return p.Grants }) {
 		c.call = c.call.Replicated(c.isGrant)
 		c.call.IsNewHold = slices.ContainsFunc(c.ops, (*pendingOp).isNewHold)
@@ -160,11 +167,11 @@ func (c *command) deadlineOf(p *pendingOp, now time.Time, server int64) int64 {
 func (p *pendingOp) isNewHold() bool { return p.Grants && !p.Essential && !p.Target.IsRate }
 
 // appendTo appends the number of p's arguments, its name and its arguments.
-func (p *pendingOp) appendTo(argv []any) []any {
+func (p *pendingOp) appendTo(args script.Args) script.Args {
 	if p.Essential || p.OnCancel == Deliver {
-		return append(append(argv, len(p.Args)+1, "essential", p.Verb), p.Args...)
+		return args.With(p.Args.Len()+1, "essential", p.Verb, p.Args)
 	}
-	return append(append(argv, len(p.Args), p.Verb), p.Args...)
+	return args.With(p.Args.Len(), p.Verb, p.Args)
 }
 
 // grants reports whether replicas must acknowledge one of the results.

@@ -142,7 +142,7 @@ func (q *queue) run() {
 func fitting(ops []*pendingOp) int {
 	words := commandWords + recallWords + len(ops[0].Target.keys)
 	for i, p := range ops {
-		if words += operationWords + len(p.Args); words > maxWords && i > 0 {
+		if words += operationWords + p.Args.Len(); words > maxWords && i > 0 {
 			return i
 		}
 	}
@@ -164,7 +164,7 @@ func (q *queue) takeOperations(s *sender, limit int) (next *script.Script) {
 	}
 	for args := 0; q.waiting.Len() > 0 && len(s.ops) < limit; {
 		p := q.waiting.Front().Value.(*pendingOp)
-		args += max(len(p.Args)-usualArgs, 0)
+		args += max(p.Args.Len()-usualArgs, 0)
 		if p.Target.script != next || len(s.ops) > 0 && args > maxExtraArgs {
 			break
 		}

@@ -10,7 +10,7 @@ import (
 type sender struct {
 	turn    throttle.Turn
 	ops     []*pendingOp // of the next commands
-	command command      // the transport copies its arguments, and doesn't use it after an attempt has ended
+	command command      // each has new arguments, which hooks can reach
 
 	// These belong to the batches among ops. The operations of a batch are never requeued, so they end with their command.
 	built   []Operation // of the last batch

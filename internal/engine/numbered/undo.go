@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/holdfast-go/holdfast/internal/conn/script"
 )
 
 // The undo of an unreplicated grant must run only on a server that has the grant, however many commands later it is
@@ -50,6 +52,6 @@ func (q *queue) withRecall(ops []*pendingOp) []*pendingOp {
 	for i, seq := range q.unreplicated {
 		seqs[i] = strconv.FormatUint(seq, 10)
 	}
-	recall := Operation{Target: ops[0].Target, Verb: verbRecall, Args: []any{strings.Join(seqs, ",")}, Essential: true}
+	recall := Operation{Target: ops[0].Target, Verb: verbRecall, Args: script.ArgsOf(strings.Join(seqs, ",")), Essential: true}
 	return append([]*pendingOp{{Operation: recall, canceled: true}}, ops...)
 }

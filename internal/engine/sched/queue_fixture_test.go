@@ -116,7 +116,10 @@ func (q *queueTest) send(s step, taken int64) (outcome, error) {
 	if !s.released {
 		s.subscribers = -1
 	}
-	argv := r.Append(epoch+s.at.Milliseconds(), s.free, s.want, taken, s.wantsMore, s.capacity, s.subscribers)
+	var argv []any
+	for text := range r.Args(epoch+s.at.Milliseconds(), s.free, s.want, taken, s.wantsMore, s.capacity, s.subscribers).All() {
+		argv = append(argv, text)
+	}
 	reply, err := driver.Run(q.t.Context(), q.rdb, []string{q.name.Key}, argv...).Slice()
 	if err != nil {
 		return outcome{}, err

@@ -2,7 +2,6 @@ package sched
 
 import (
 	"embed"
-	"slices"
 	"strconv"
 	"time"
 
@@ -57,28 +56,17 @@ type Request struct {
 // Expires returns how long the ticket of an attempt lasts without another attempt. That ends with the last wait of its callers.
 func (r *Request) Expires() time.Duration { return r.expires }
 
-// NewCall is script.NewCall with the two arguments of r after argv, unless r is zero.
+// NewCall is script.NewCall with the arguments of r after argv.
 func (r *Request) NewCall(s *script.Script, keys []string, argv ...any) script.Call {
-	if r.Mode == "" {
-		return script.NewCall(s, keys, argv...)
-	}
-	queue, text := r.format(make([]byte, 0, 256))
-	args := make(script.Args, 0, 512).With(argv...).With(queue, text)
-	return script.Call{Script: s, Keys: keys, Args: slices.Concat(args)} // only the copy is on the heap
+	return script.Call{Script: s, Keys: keys, Args: r.Args(argv...)}
 }
 
-// Append appends the two arguments of r to argv, unless r is zero.
-func (r *Request) Append(argv ...any) []any {
+// Args returns argv and then the two arguments of r, unless r is zero: the key of the queue, and a text for open in queue.lua.
+func (r *Request) Args(argv ...any) script.Args {
 	if r.Mode == "" {
-		return argv
+		return script.ArgsOf(argv...)
 	}
-	queue, text := r.format(make([]byte, 0, 256))
-	return append(argv, string(queue), string(text))
-}
-
-// format returns the arguments of r: the key of the queue, and a text for open in queue.lua. They may be parts of buffer.
-func (r *Request) format(buffer []byte) (queue, text []byte) {
-	text = append(append(buffer, r.Mode...), ' ')
+	text := append(append(make([]byte, 0, 256), r.Mode...), ' ')
 	for _, n := range [...]int64{r.gap.Milliseconds(), r.Pause.Milliseconds(), bit(r.clustered), r.name.Limit, r.arrival} {
 		text = append(strconv.AppendInt(text, n, 10), ' ')
 	}
@@ -96,7 +84,7 @@ func (r *Request) format(buffer []byte) (queue, text []byte) {
 	if r.name.Limit != 0 {
 		text = strconv.AppendInt(append(text, ':'), r.name.Limit, 10)
 	}
-	return text[keyAt:], text[:keyAt]
+	return script.ArgsOf(make(script.Args, 0, 256).With(argv...), text[keyAt:], text[:keyAt]) // only the result is on the heap
 }
 
 func bit(b bool) int64 {

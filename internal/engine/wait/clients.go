@@ -2,9 +2,9 @@ package wait
 
 import (
 	_ "embed"
-	"slices"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/conn/throttle"
 	"github.com/holdfast-go/holdfast/internal/engine/numbered"
 	"github.com/holdfast-go/holdfast/internal/engine/sched"
@@ -40,9 +40,9 @@ func (q *queue) clientsRequestLocked(now time.Time) sched.Request {
 
 // withClients returns the operations of an ask, such that they use the queue of clients.
 func withClients(ops []numbered.Operation, r *sched.Request) []numbered.Operation {
-	args := r.Append()
+	args := r.Args()
 	first := &ops[0]
-	first.Args = slices.Concat(args, []any{first.Verb}, first.Args)
+	first.Args = script.ArgsOf(args, first.Verb, first.Args)
 	first.Verb = "queued"
 	return append(ops, numbered.Operation{Verb: "settle", Args: args, OnCancel: numbered.Resolve})
 }
@@ -77,7 +77,7 @@ func (s *settlement) Build(ops []numbered.Operation, _ int) []numbered.Operation
 	s.loop.mu.Lock()
 	defer s.loop.mu.Unlock()
 	if r := s.buildLocked(s); r.Mode != "" {
-		return append(ops, numbered.Operation{Verb: "settle", Args: r.Append()})
+		return append(ops, numbered.Operation{Verb: "settle", Args: r.Args()})
 	}
 	return ops
 }

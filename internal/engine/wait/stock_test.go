@@ -2,12 +2,15 @@ package wait
 
 import (
 	"context"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/engine/numbered"
 	"github.com/holdfast-go/holdfast/internal/engine/sched"
 )
@@ -117,13 +120,14 @@ func (s *stock) perform(ops []numbered.Operation) (replies []numbered.Reply) {
 		asked, refused := 0, false
 		for _, op := range ops {
 			reply := numbered.Reply{SentAt: sentAt}
+			texts := slices.Collect(op.Args.All())
 			if op.Verb == "settle" {
 				reply.Detail = s.status
-				s.modes, replies = append(s.modes, strings.Fields(op.Args[1].(string))[0]), append(replies, reply)
+				s.modes, replies = append(s.modes, strings.Fields(string(texts[1]))[0]), append(replies, reply)
 				continue
 			}
-			args := op.Args[len(op.Args)-3:]
-			n, count, follows := args[0].(int64), args[1].(int), args[2].(bool)
+			args := texts[len(texts)-3:]
+			n, count, follows := numberOf(args[0]), int(numberOf(args[1])), numberOf(args[2]) == 1
 			if s.fail != nil {
 				reply.Err = s.fail(n)
 			}
@@ -149,10 +153,18 @@ func (s *stock) request(n int64) Request {
 	return Request{Name: name, Key: name, Order: s.order, Clients: clients, Wanted: n, Blocking: true, Sender: s, Acquirer: acquirer{s}}
 }
 
+func numberOf(text []byte) int64 {
+	n, err := strconv.ParseInt(string(text), 10, 64)
+	if err != nil {
+		panic(err)
+	}
+	return n
+}
+
 type acquirer struct{ stock *stock }
 
 func (acquirer) Acquire(a *Attempt) numbered.Operation {
-	return numbered.Operation{Verb: "acquire", Args: []any{a.Wanted, a.Count, a.Follows}}
+	return numbered.Operation{Verb: "acquire", Args: script.ArgsOf(a.Wanted, a.Count, a.Follows)}
 }
 
 func (q acquirer) Decode(_ *Attempt, reply numbered.Reply) Result {
@@ -162,13 +174,14 @@ func (q acquirer) Decode(_ *Attempt, reply numbered.Reply) Result {
 }
 
 func (acquirer) Undo(a *Attempt, from, to int) numbered.Operation {
-	return numbered.Operation{Args: []any{a.Wanted * int64(to-from)}}
+	return numbered.Operation{Args: script.ArgsOf(a.Wanted * int64(to-from))}
 }
 
 func (s *stock) Undo(_ string, op numbered.Operation, then func()) {
 	s.with(func() {
-		s.free += op.Args[0].(int64)
-		s.undone += op.Args[0].(int64)
+		n := numberOf(slices.Collect(op.Args.All())[0])
+		s.free += n
+		s.undone += n
 	})
 	then()
 }

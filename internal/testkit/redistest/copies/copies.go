@@ -37,20 +37,20 @@ const forAWhile = 60_000 // ms
 
 // Run runs an operation and returns its result. The test fails if a duplicate of this or an earlier operation gets
 // a different result or changes the state.
-func (b *Bench) Run(do string, args ...any) (result string) {
+func (b *Bench) Run(do string, values ...any) (result string) {
 	b.tb.Helper()
+	args := script.ArgsOf(values...)
 	end := b.rdb.Time(context.Background()).Val().UnixMilli() + forAWhile
-	argv := append([]any{len(b.sent) + 1, forAWhile, end, len(args), do}, args...)
-	b.sent = append(b.sent, script.NewCall(b.script, b.keys, argv...))
+	b.sent = append(b.sent, script.NewCall(b.script, b.keys, len(b.sent)+1, forAWhile, end, args.Len(), do, args))
 	result = b.once(b.sent[len(b.sent)-1])
 	state := b.state()
 	for i, c := range slices.Backward(b.sent) {
 		for range 2 {
 			if got := b.once(c); got != result {
-				b.tb.Fatalf("%s %v returned %s: copy %d returns %s", do, args, result, i, got)
+				b.tb.Fatalf("%s %q returned %s: copy %d returns %s", do, args, result, i, got)
 			}
 			if got := b.state(); got != state {
-				b.tb.Fatalf("after %s %v there was %s; copy %d made it %s", do, args, state, i, got)
+				b.tb.Fatalf("after %s %q there was %s; copy %d made it %s", do, args, state, i, got)
 			}
 		}
 	}
