@@ -10,6 +10,28 @@ import (
 )
 
 // Job is a function and its schedule, for [Client.RunJob].
+//
+// # If a process stops during a run
+//
+// If the process shuts down and Func returns in time, another process takes over at once. If the process dies, another
+// process takes over after a lease. Calling Close is treated like the death of the process, and so is a Shutdown that
+// gives up waiting for the run. If several runs in a row end with the death of their process, each of them after the
+// first counts as a failed run. The backoff after such a run also postpones later due times.
+//
+// # The record in Redis
+//
+// Redis stores a record of the job's progress. If Redis loses that record, the job counts as new, so turn on
+// persistence. A process that waits for a due time reads the record a few seconds before that time and again 0.5 s
+// before it, and restores a missing record. If the pause after a restart delays that past the due time, the run starts
+// late. The run is skipped if no process has read from the empty server by the due time. If the server's clock is set
+// back, the job waits until the clock has passed the due time of the last successful run.
+//
+// # Changing the schedule
+//
+// During a deploy that changes the schedule, the job runs at the due times of both the old and the new schedule. But a
+// due time of one schedule can be missed if it falls during a run of the other schedule, or within a minute after that
+// run. Only old processes run a due time that exists only in the old schedule. If such a run is still in progress or
+// failing when the last old process stops, it isn't retried.
 type Job struct {
 	// Next returns the first due time after the given time. There must always be a next due time, and the result must
 	// depend only on the argument.
@@ -34,38 +56,25 @@ type Job struct {
 //
 // At each due time, Func is called under the lock with the given name. The clock of the Redis server decides when a
 // time is due. A new job first runs at its next due time. If due times were missed, the job runs once, for the latest
-// of those times. [Client.Inspect] shows whether the job is failing or overdue.
+// of those times.
 //
-// The context of Func is canceled when ctx is canceled, by Shutdown, and when the lock is lost. Func must
-// then return an error unless its work is done. [Client.Shutdown] waits for Func to return.
+// The context of Func is canceled when ctx is canceled, by Shutdown, and when the lock is lost. Func must then return
+// an error unless its work is done. [Client.Shutdown] waits for Func to return.
 //
 // A run that returns an error, panics or reaches AtMost is logged, and retried with a backoff from 1 s to 5 minutes
-// until the next due time. If the process shuts down during a run and Func returns in time, another process takes over
-// at once. If the process dies, another process takes over after a lease. So a run is repeated if its success wasn't
-// recorded. Calling Close during a run is treated like the death of the process, and so is a Shutdown that gives up
-// waiting for the run. If several runs in a row end with the death of their process, each of them after the first
-// counts as a failed run. The backoff after such a run also postpones later due times.
+// until the next due time. If the process stops, another process takes over. So a run is repeated if its success wasn't
+// recorded.
 //
-// Redis stores a record of the job's progress. If Redis loses that record, the job counts as new, so turn on
-// persistence. A process that waits for a due time reads the record a few seconds before that time and again 0.5 s
-// before it, and restores a missing record. If the pause after a restart delays that past the due time, the run starts
-// late. The run is skipped if no process has read from the empty server by the due time. If the server's clock is set
-// back, the job waits until the clock has passed the due time of the last successful run.
-//
-// During a deploy that changes the schedule, the job runs at the due times of both the old and the new schedule. But a
-// due time of one schedule can be missed if it falls during a run of the other schedule, or within a minute after that
-// run. Only old processes run a due time that exists only in the old schedule. If such a run is still in progress or
-// failing when the last old process stops, it isn't retried.
-//
-// To run a job by hand, call its function with the due time while you hold its lock. Use Lock(name), or
-// "holdfast run --prefix PREFIX NAME --wait forever -- COMMAND" with the service's prefix. A manual run doesn't change
-// the record, so a failing job is still retried.
+// [Job] describes takeovers, a data loss in Redis and changes of the schedule. [Client.Inspect] shows whether the job
+// is failing or overdue, and the [runbook] says how to run it by hand.
 //
 // RunJob retries while Redis is unavailable, and never returns nil. Errors:
 //
 //   - [ErrInvalid] if the name or the job is invalid, or Next has no further times.
 //   - [ErrDenied] if Redis rejects the commands from the start. A later rejection is logged and retried.
 //   - [ErrClosed], or the context's error.
+//
+// [runbook]: https://github.com/holdfast-go/holdfast/blob/main/docs/oncall.md#a-job-is-overdue-or-failing
 func (c *Client) RunJob(ctx context.Context, name string, j Job) error {
 	site := hold.CallSiteOutside("github.com/holdfast-go/holdfast/schedule.Run", 1)
 	return job.Run(ctx, c.locks().PlainLock(name), job.Job(j), site)

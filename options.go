@@ -418,36 +418,27 @@ func checkContext(ctx context.Context, call string) error {
 }
 
 // WithLoadSheddingAbove sets the threshold for load shedding: the client never sheds load while its rate of new calls
-// is at or below callsPerSecond. The rate is in calls per second to each server. Acquiring a lock and releasing it
-// count as one call. The default is 500. callsPerSecond must not be negative.
+// is at or below callsPerSecond. The rate is per server, and must not be negative. Acquiring a lock and releasing it
+// count as one call. The default is 500.
 //
-// Above that rate, the client sheds load if callers give up because replies are slow, or if replies take more than
-// 500 ms. It then sends only as many calls as Redis serves promptly, but at least callsPerSecond. The other calls are
-// held back: they wait in the client, at most until their context is done or the time set by [Wait] has elapsed. A call
+// Above that rate, the client sheds load if callers give up because replies are slow, or if replies take more than 500
+// ms. It then sends only as many calls as Redis serves promptly, but at least callsPerSecond. The other calls are [held
+// back]: they wait in the client, at most until their context is done or the time set by [Wait] has elapsed. A call
 // that is held back never reports a busy lock.
-//
-// Once callers begin to give up, the client sends the newest calls first. But callers that wait for the same name keep
-// their order. The oldest calls also keep a small share of what is sent, so a call without a deadline doesn't starve.
-//
-// Regardless of the rate, new calls also wait while 1,000 calls are in flight, or while all connections are waiting for
-// replies. Renewals, releases and Extend are never held back. Neither are queries that need no script, such as
-// Available of a plain semaphore, and usually IsLocked. Other queries, such as [Client.Inspect], can be held back.
 //
 // Keep the default, except in these two cases:
 //
 //   - Use 0 if many clients, each below the rate, can together saturate their Redis. INFO commandstats shows whether
-//     scripts take most of the server's CPU time at your peak load. A rate of 0 gets the clients through a short
-//     overload. If there are many clients and the overload lasts long, fewer and fewer of their calls are served, and
-//     sometimes hardly any. With 0, the clients also shed most calls needlessly if something else makes Redis slow.
-//     Don't use 0 if a round trip can take a fifth of the time that callers allow for a call: most calls may then be
-//     shed for a minute or more.
+//     scripts take most of the server's CPU time at your peak load. In a large fleet, 0 bridges only [a short
+//     overload]. The clients then also shed most calls needlessly if something else makes Redis slow. Don't use 0 if a
+//     round trip can take a fifth of the time that callers allow for a call: most calls may then be shed for a minute
+//     or more.
 //   - Use a rate above your peak, or math.MaxInt, if one client exceeds 500 calls per second and other clients or
 //     applications make its Redis slow. The risk is that all calls may miss their deadlines if this client itself
 //     overloads Redis.
 //
-// The [benchmarks] say what shedding achieves, for how long, and where it falls short.
-//
-// [benchmarks]: https://github.com/holdfast-go/holdfast/blob/main/docs/benchmarks.md#load-shedding
+// [held back]: https://github.com/holdfast-go/holdfast/blob/main/docs/reliability.md#under-overload
+// [a short overload]: https://github.com/holdfast-go/holdfast/blob/main/docs/benchmarks.md#load-shedding
 func WithLoadSheddingAbove(callsPerSecond int) Option {
 	if callsPerSecond < 0 {
 		return invalidOption("WithLoadSheddingAbove(%d): the rate must not be negative; math.MaxInt turns shedding off", callsPerSecond)

@@ -70,37 +70,28 @@ func GuardWith[Req, Resp any](lock func(Req) rlock.Locker, fn func(context.Conte
 // time. Use it for a cache entry or a refreshed token. load returns the value and true if it exists. create makes the
 // value and stores it where load finds it.
 //
-// If the value exists, Ensure doesn't contact Redis. Otherwise it acquires the lock with the given name, calls load
-// again, and calls create if the value is still missing. Other callers block meanwhile, and one of them takes over if
-// create fails or its process dies. While Redis is unavailable, nothing is created, and Ensure keeps retrying as Lock
-// does.
+// Ensure contacts Redis only if the value is missing. It then acquires the named lock, calls load again, and calls
+// create if necessary. Other callers block, and one of them takes over if create fails or its process dies. While Redis
+// is unavailable, nothing is created, and Ensure keeps retrying. [Wait] limits the retries and the wait for another
+// caller's creation, but not the caller's own creation.
 //
 // Concurrent calls with the same client, name and type are combined, as with singleflight. So the name must identify
 // the value, and callers must not modify the value.
 //
-// [Wait] limits the retries during an outage and the wait for another caller's creation, but not the caller's own
-// creation. If a creation takes more than a second, it is reported as a slow wait, even for the caller that is creating
-// the value.
-//
-// Canceling ctx ends the call, but not the creation. [AtMost] limits the creation; without that option, it is canceled ten
-// minutes after its caller has left. Because the creation
-// continues, load and create may outlive the call. They must not capture memory that is reused, such as the strings of
-// a fiber request. Likewise, ctx must not be a pooled context such as a *gin.Context.
-//
-// [Client.Shutdown] lets the creation go on for up to 10 s, and then cancels it. A lost
-// lock cancels it at once. Some steps must finish once they have begun, such as rotating a token and storing the new one. Inside
-// create, give only such a step context.WithTimeout(context.WithoutCancel(ctx), d). Keep d well below AtMost and the lease, or two
-// creations can run at once.
+// Canceling ctx ends the call, but not the creation. So ctx must not be pooled, and the functions must not capture
+// reused memory, such as a fiber request's strings. [AtMost], Shutdown and a lost lock can [interrupt a creation].
 //
 // Errors:
 //
 //   - The error of load. Combined calls share that error, unless the caller whose load failed has left. Then the next
 //     caller loads.
 //   - The error of create, or [ErrLost] if the hold ends before create returns. Only the caller whose create ran gets
-//     these errors. If create panics, only that caller gets the panic.
-//   - [ErrNotAcquired] or [ErrUnavailable] if the time set by Wait has elapsed.
+//     these errors, or its panic.
+//   - [ErrNotAcquired] or [ErrUnavailable] when Wait ends.
 //   - [ErrInvalid] for a nil argument or the option AtLeast.
 //   - The errors of Lock.
+//
+// [interrupt a creation]: https://github.com/holdfast-go/holdfast/blob/main/docs/guide/patterns.md#compute-a-value-once
 func Ensure[T any](ctx context.Context, c *Client, name string,
 	load func(context.Context) (T, bool, error), create func(context.Context) (T, error), opts ...rlock.Option,
 ) (T, error) {
@@ -133,6 +124,27 @@ func Ensure[T any](ctx context.Context, c *Client, name string,
 }
 
 // Result is what [Client.Idempotent] returns.
+//
+// # How a result is stored
+//
+// Every success of the function is stored, even if the hold has ended meanwhile. Idempotent waits for that for up to
+// the command timeout, even if its context ends sooner. If Redis or its replicas don't confirm the write, Idempotent
+// still returns the result and nil.
+//
+// The client then keeps the lock for up to one lease, and retries until the time to keep the result has passed or the
+// client is closed. So call [Client.Shutdown] before the process exits: it retries at once, and returns [ErrUncertain]
+// if the result isn't stored within about the command timeout. The retries use the values of the call's context, which
+// therefore must not be a pooled context such as a *gin.Context.
+//
+// Once it no longer has the lock, the client gives up if Redis refuses the write, or if over 64 MiB of results are
+// waiting. It logs an error for each result that it gives up, and a duplicate runs the function again.
+//
+// # If the work runs twice
+//
+// If an outage outlasts the lease, a duplicate in another process can start before the result is stored. A result is
+// never replaced. If the lock was lost and another call has stored a different result, Idempotent returns that result,
+// and logs that the work has run twice. It logs an equal result too, unless its own command got no reply and may have
+// stored that result.
 type Result struct {
 	// Value is what the function returned, in this call or an earlier one.
 	Value []byte
@@ -140,47 +152,32 @@ type Result struct {
 	Replayed bool
 }
 
-// Idempotent calls fn and stores its result for the duration keep. If an earlier call with the same name has stored a
-// result, Idempotent returns that instead. Use it for messages that may arrive more than once. For HTTP, use
-// holdfasthttp.Idempotency. For a value in your own store, use [Ensure]. If senders choose their own keys, put the
-// sender's account into the name too. Otherwise one account can get the result of another.
+// Idempotent calls fn and stores its result for the duration keep. A later call with the same name returns that result
+// instead. Use it for messages that may arrive more than once. For HTTP, use holdfasthttp.Idempotency. If senders
+// choose their keys, put the sender's account into the name, or accounts can get each other's results.
 //
-// fn runs under the lock with the given name. The options are those of Locker.TryLock. So if another
-// call with the same name is running, Idempotent waits for it only if you pass [Wait].
+// Idempotent acquires the named lock as TryLock does, so it waits for a running call only with [Wait]. While Redis is
+// unavailable, fn isn't called.
 //
-// Every success of fn is stored, even if the hold has ended meanwhile. So if fn is interrupted before its work is done, it must
-// return an error. If fn fails or panics, or the process crashes, nothing is stored, and the next call runs fn again.
+// The context of fn ends 10 s after ctx, when [Client.Shutdown] stops waiting, or when its own or an enclosing hold or
+// permit ends. If that interrupts the work, fn must return an error. After an error, a panic or a crash, the next call
+// runs fn again.
 //
-// Once fn has begun, its context ends 10 s after ctx, so Idempotent can return that late. The context also ends after
-// [Client.Shutdown] has waited for up to 10 s. It ends at once if the call's own hold, or a hold or permit around it, is lost or released.
-// Take a permit or another lock around Idempotent, not inside fn, where its loss would turn finished work into an error.
-//
-// While Redis is unavailable, fn isn't called. Once fn has succeeded, Idempotent waits for the result to be stored, for up to
-// the command timeout, even if ctx ends sooner. If Redis or its replicas don't confirm that, it still returns the result and
-// nil. The client then keeps the lock for up to one lease, and keeps trying to store the result until keep has passed or the client
-// is closed. So call [Client.Shutdown] before the process exits: it retries at once, and returns [ErrUncertain] if the result isn't
-// stored within about the command timeout. Without the lock, the client gives up if Redis refuses the write, or if over 64 MiB of
-// results are waiting. It logs an error for each result that it gives up, and a duplicate runs fn again. The retries use the values
-// of ctx, so ctx must not be a pooled context such as a *gin.Context.
-//
-// If an outage outlasts the lease, a retry in another process can start before the result is stored. A result is never replaced.
-// If the lock was lost and another call has stored a different result, Idempotent returns that
-// result, and logs that the work has run twice. It logs an equal result too, unless its own command got no reply and may have stored it.
+// After a success, Idempotent waits up to the command timeout to store the result, and continues in the background. So
+// call Shutdown before the process exits. [Result] says how an outage can make fn run twice.
 //
 // Errors:
 //
 //   - [ErrNotAcquired] if another call is running.
-//   - The error of fn. That can be the ErrNotAcquired of another lock; NotAcquiredError.Name tells which lock was busy.
-//   - [ErrLost] or [ErrClosed], in addition to the error of fn, if the hold had ended or Shutdown had canceled fn.
-//   - [ErrDenied] if Redis refuses to store the result. Result.Value is still the value of fn.
-//   - [ErrNotReplicated] if the call finds a stored result, but too few replicas acknowledge that result. The call then
-//     returns this error instead of the result.
-//   - [ErrEvicts] if there is no result, and the server has evicted keys and may do so again. If the server doesn't
-//     report its policy, that lasts from a rise of its count of evicted keys until ten minutes pass without a rise. See
-//     [WithoutEvictionCheck].
-//   - [ErrInvalid] if fn is nil, if keep is less than a millisecond or lacks its unit, or if the caller is inside a lock or an
+//   - The error of fn, with [ErrLost] or [ErrClosed] if the hold had ended or Shutdown had canceled fn.
+//   - [ErrDenied] if Redis refuses to store the result. Result.Value is still set.
+//   - [ErrNotReplicated] instead of a stored result that too few replicas acknowledge.
+//   - [ErrEvicts] if there is no result, and the server [evicts keys].
+//   - [ErrInvalid] if fn is nil, keep is below a millisecond or lacks its unit, or the caller is inside a lock or an
 //     Idempotent of that name.
 //   - The other errors of TryLock.
+//
+// [evicts keys]: https://github.com/holdfast-go/holdfast/blob/main/docs/setup.md#if-redis-evicts-keys
 func (c *Client) Idempotent(ctx context.Context, name string, keep time.Duration,
 	fn func(context.Context) ([]byte, error), opts ...rlock.Option,
 ) (Result, error) {

@@ -50,9 +50,38 @@ func (c *Client) Ping(ctx context.Context) error {
 }
 
 // Diagnose runs the checks of [Client.Ping] and a few advisory checks, and returns the result of each, as the command
-// "holdfast doctor" prints them. It blocks like Ping. If Redis is slow, Diagnose can take a few dozen times as long as
-// one reply. Locks work unless a result is [CheckFailed]. On a cluster each result is the worst of all primaries. The
-// checks are, in this order:
+// "holdfast doctor" prints them. [CheckName] lists the checks. Grant the ACL user INFO and CONFIG GET. Without them,
+// some checks are skipped or less exact.
+//
+// Diagnose blocks like Ping. If Redis is slow, Diagnose can take a few dozen times as long as one reply.
+//
+// Locks work unless a result is [CheckFailed]. On a cluster each result is the worst of all primaries. A failed check
+// is not an error of Diagnose. Errors:
+//
+//   - [ErrInvalid] if the client's prefix or name mapper yields invalid keys.
+//   - [ErrClosed], or the context's error.
+func (c *Client) Diagnose(ctx context.Context) ([]Check, error) {
+	if err := checkContext(ctx, "Diagnose"); err != nil {
+		return nil, err
+	}
+	checks, err := c.checker.Diagnose(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("holdfast: diagnose: %w", err)
+	}
+	return checks, nil
+}
+
+// Check is the result of one check of [Client.Diagnose]. Its fields are:
+//
+//	Name   CheckName    which check it is
+//	Status CheckStatus  its outcome
+//	Detail string       what was found
+//	Advice string       what to do about it; empty if there is nothing to do
+//	Err    error        the error, as Ping reports it; nil if it passed or is advisory
+type Check = checkup.Check
+
+// CheckName is the name of a [Check], such as "eviction". It is a string type. [Client.Diagnose] returns the
+// checks in this order:
 //
 //   - connection: whether Redis replies, and accepts the password and the database. The check also warns about a
 //     duration that seems to lack a unit.
@@ -80,32 +109,7 @@ func (c *Client) Ping(ctx context.Context) error {
 //     1.5 s, with or without TLS. Redis counts as hung, rather than slow, if it doesn't reply within 2.5 s, or within
 //     the read timeout if that is longer.
 //
-// Grant the ACL user INFO and CONFIG GET. Without them, some checks are skipped or less exact. A failed check is not an
-// error of Diagnose. Its errors are [ErrClosed], the context's error, and [ErrInvalid] if the client's prefix or name
-// mapper yields invalid keys.
-//
 // [timeouts]: https://github.com/holdfast-go/holdfast/blob/main/docs/setup.md#timeouts
-func (c *Client) Diagnose(ctx context.Context) ([]Check, error) {
-	if err := checkContext(ctx, "Diagnose"); err != nil {
-		return nil, err
-	}
-	checks, err := c.checker.Diagnose(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("holdfast: diagnose: %w", err)
-	}
-	return checks, nil
-}
-
-// Check is the result of one check of [Client.Diagnose]. Its fields are:
-//
-//	Name   CheckName    which check it is
-//	Status CheckStatus  its outcome
-//	Detail string       what was found
-//	Advice string       what to do about it; empty if there is nothing to do
-//	Err    error        the error, as Ping reports it; nil if it passed or is advisory
-type Check = checkup.Check
-
-// CheckName is the name of a [Check], such as "eviction". It is a string type. [Client.Diagnose] lists its values.
 type CheckName = checkup.Name
 
 // CheckStatus is the outcome of a [Check]. It is a string type.

@@ -21,10 +21,13 @@ type IdempotencyConfig struct {
 	// Caller returns the account of an authenticated request. Callers never see each other's responses. Don't return a
 	// credential such as the Authorization field, because a retry with a renewed token would run the handler again. Return
 	// a constant only if all callers may see each other's responses. If Caller returns an empty string, the request gets 500.
+	//
+	// A key applies to the path that the client sent. If you distinguish hosts other than by the pattern of a
+	// [http.ServeMux], include the host in the result.
 	Caller func(*http.Request) string
 	// Required refuses POST and PATCH requests without a key. By default they are served as usual.
 	Required bool
-	// Keep is how long a response is stored. The default is 24 hours.
+	// Keep is how long a response is stored, and how long an unknown outcome lasts. The default is 24 hours.
 	Keep time.Duration
 	// MaxRequestBytes limits the body of a request with a key. The default is 1 MiB.
 	MaxRequestBytes int64
@@ -49,45 +52,28 @@ const (
 )
 
 // Idempotency returns middleware that runs the handler at most once for all requests with the same Idempotency-Key,
-// caller, method and path. Later requests get the stored status, header and body, with Idempotent-Replayed: true.
-// Responses are stored unencrypted, and without cookies or the header fields that outer middleware sets. GET, HEAD,
-// OPTIONS and TRACE are served as usual. The path is the one that the client sent. If you distinguish hosts other than by
-// the pattern of a [http.ServeMux], include the host in Caller.
+// caller, method and path. GET, HEAD, OPTIONS and TRACE are served as usual.
 //
-// The handler runs again only after a Retryable status, after Keep has passed, or if Redis has lost its data. The refusal of
-// an inner [RateLimit] isn't stored either, so no effect may precede that. If the handler leaves no response, as after a panic
-// or a crash, the key answers "outcome unknown" until Keep has passed. So the handler must call Write or WriteHeader before
-// it returns, on the writer that it is given. The usual adapters of web frameworks don't, so use those in the
-// [guide to frameworks]. The response is buffered, so the handler can't flush, hijack or send a 1xx status.
+// The first request locks its key and runs the handler. The handler's context keeps the request's deadline, but isn't
+// canceled when the HTTP client disconnects. It is canceled if the key's lock is lost, a lock or permit of outer
+// middleware ends, or the holdfast client's Shutdown has waited for up to 10 s.
 //
-// The handler's context keeps the request's deadline, but isn't canceled when the HTTP client disconnects. It is canceled
-// if the key's lock is lost, a lock or permit of outer middleware ends, or the holdfast client's Shutdown has waited for
-// the handler for up to 10 s.
+// The handler must call Write or WriteHeader before it returns, on the writer that it is given. The usual adapters of
+// web frameworks don't, so use those in the [guide to frameworks]. The response is buffered, so the handler can't
+// flush, hijack or send a 1xx status.
 //
-// If Redis fails after the handler has run, the caller still gets the handler's response, but up to the command timeout
-// later. The holdfast client keeps trying to store the response until Keep has passed or the client is closed.
-// Its Shutdown retries at once, and returns [holdfast.ErrUncertain] if that fails.
+// The response is stored unencrypted, and without cookies or the header fields that outer middleware sets. If Redis
+// fails then, the caller still gets the response, up to the command timeout later. The holdfast client keeps trying to
+// store it, as [holdfast.Result] describes.
 //
-// Following [The Idempotency-Key HTTP Header Field], a request gets:
+// Later requests get the stored status, header and body, with Idempotent-Replayed: true. If the handler has left no
+// response, as after a panic or a crash, they get 500, "outcome unknown". The package comment lists the other refusals.
 //
-//   - 400 if the key is required and missing, or isn't one value of 1 to 255 printable ASCII characters. A repetition of
-//     one key, on several lines or as in "K, K", counts as that key.
-//   - 409 and Retry-After while the first request is running.
-//   - 410 if the first response exceeded MaxResponseBytes. The first caller got that response, and the handler doesn't
-//     run again.
-//   - 413 if the body exceeds MaxRequestBytes.
-//   - 422 if the first request had another query or body. The bytes are compared, so a client must not re-encode its
-//     JSON.
-//   - 500 if the outcome of the first request is unknown.
-//   - 500 if no response is stored, and Redis has evicted keys and may do so again. See [holdfast.WithoutEvictionCheck].
-//   - 500 if outer middleware has consumed the body, unless it has restored the body or parsed it as a form without
-//     files. If the body is only shorter than its Content-Length, or is empty and of unknown length, the first request
-//     runs and its retries get 500. A partly read chunked body isn't detected.
-//   - 503 if Redis fails before the handler runs.
+// The handler runs again only after a Retryable status, after Keep has passed, or if Redis has lost its data. The
+// refusal of an inner [RateLimit] isn't stored either, so no effect may precede that.
 //
 // Idempotency returns ErrInvalid if client is nil or the configuration is invalid.
 //
-// [The Idempotency-Key HTTP Header Field]: https://datatracker.ietf.org/doc/draft-ietf-httpapi-idempotency-key-header/
 // [guide to frameworks]: https://github.com/holdfast-go/holdfast/blob/main/docs/guide/frameworks.md
 func Idempotency(client *holdfast.Client, cfg IdempotencyConfig) (Middleware, error) {
 	cfg.Keep = cmp.Or(cfg.Keep, defaultKeep)

@@ -93,7 +93,8 @@ const (
 var policyName = regexp.MustCompile(`^[\w.-]{1,64}$`)
 
 // RateLimit returns middleware that limits the rate of requests per key, with at most one Redis command per request. A
-// request beyond the limit gets 429 and Retry-After.
+// request beyond the limit gets 429 and Retry-After. Unless Redis has failed, each response lists the key's limits in
+// the header fields RateLimit-Policy and RateLimit.
 //
 // Set Limit and Per if all keys have the same rate. They are an exact sliding window, which takes about 100 bytes per
 // request in the window. Changing them starts a new count. Set Limits for limits per plan, bursts, days or months. Each
@@ -101,30 +102,13 @@ var policyName = regexp.MustCompile(`^[\w.-]{1,64}$`)
 // While a key is over its limit, Redis is asked only every 100 ms, and observers don't see the requests in between.
 //
 // If Redis returns an error, answers none of a key's requests for [RateLimitConfig.Timeout], or stays overloaded, each
-// process limits requests by itself, or refuses them with 503 if FailClosed is set. A key that was already over its limit
-// is still refused until its Retry-After, but only while it keeps sending requests to this process. A pause of 200 ms
-// ends the refusal.
+// process limits requests by itself, or refuses them with 503 if FailClosed is set. A process that limits by itself
+// never refuses a key that keeps within its limits. It counts in fixed windows, and in each window admits twice a
+// limit's amount, plus the burst of a Rate.
 //
-// A process that limits by itself counts in fixed windows, and never refuses a key that keeps within its limits. So in
-// each window it admits twice a limit's amount, plus the burst of a Rate. A window is as long as the limit's period, but
-// 20 hours for a Day and 27 days for a Month. The counts start at zero, also for changed limits. They are dropped when
-// Redis admits a request of the key, or has worked for ten minutes. They aren't added to the counts in Redis, but a check that
-// has timed out may still run there. The middleware keeps at most 100,000
-// counts, one for each key and limit. Beyond that, a new key evicts the least recently used key, whose counts start again at zero.
-//
-// Unless Redis has failed, each response lists the key's limits as in draft 12 of [RateLimit header fields for HTTP]:
-//
-//	RateLimit-Policy: "second";q=10;w=1, "day";q=100000;w=86400
-//	RateLimit: "second";a=49;w=1, "day";a=99999;w=30512
-//
-// The policy allows q requests in w seconds, and a are available for the next w seconds. Earlier drafts call these two
-// parameters of the RateLimit field r and t, so a client that follows such a draft can't read them. With a burst, a may
-// exceed q. Other periods are scaled to whole seconds, so 10 requests per 100 ms are q=100;w=1, and clients must space
-// their requests to get that rate.
+// The package comment describes the header fields, and how a process counts without Redis.
 //
 // RateLimit returns ErrInvalid if client is nil or the configuration is invalid.
-//
-// [RateLimit header fields for HTTP]: https://datatracker.ietf.org/doc/draft-ietf-httpapi-ratelimit-headers/
 func RateLimit(client *holdfast.Client, cfg RateLimitConfig) (Middleware, error) {
 	cfg.Name, cfg.Timeout = strings.Clone(cfg.Name), cmp.Or(cfg.Timeout, defaultRateTimeout)
 	switch {
