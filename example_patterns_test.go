@@ -39,7 +39,7 @@ func ExampleEnsure() {
 }
 
 // A message is delivered twice and handled once.
-func ExampleResult() {
+func ExampleClient_Idempotent() {
 	client := exampleClient()
 	defer client.Close()
 
