@@ -21,7 +21,8 @@ import (
 // exchange is one request with a key, and its response.
 //
 // A request has two names in Redis. The shared one depends on the path that the middleware sees, so several resources
-// can have the same. The last release locks it too, and the first response is stored there with its resource. A request that
+// can have the same. Every stored format since format 3 (bdda5fd5) has the first response under that name, and release
+// a73f5387 locks it during a deploy. Since format 4 (67c073e0), the response is stored with its resource. A request that
 // finds the response of another resource uses its own name.
 //
 // The shared response expires before those under own names. So a request that has locked one name reads the other before
