@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/holdfast-go/holdfast/inspect"
-	"github.com/holdfast-go/holdfast/internal/engine/core"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
+	"github.com/holdfast-go/holdfast/internal/engine/notify"
 )
 
 // Events that an observer receives. See [WithObserver].
@@ -99,7 +99,7 @@ func WithObserver(f func(Event)) Option {
 	if f == nil {
 		return invalidOption("WithObserver(nil): omit the option instead")
 	}
-	return validOption(func(s *settings) { s.svc.Observe = f })
+	return validOption(func(s *settings) { s.notify.Observe = f })
 }
 
 // Instrumentation is a set of hooks for a metrics or tracing library. Any of them may be nil. The rules of
@@ -145,28 +145,11 @@ type Instrumentation struct {
 // WithInstrumentation adds hooks to the client. Unlike [WithObserver], it can be given several times. Module
 // holdfastotel has the hooks for OpenTelemetry.
 func WithInstrumentation(in Instrumentation) Option {
-	hooks := core.Instrumentation{Observe: in.Observe, Wait: in.Wait, Hold: in.Hold, HeldBack: in.HeldBack}
+	hooks := notify.Instrumentation{Observe: in.Observe, Wait: in.Wait, Hold: in.Hold, HeldBack: in.HeldBack}
 	if in.Job != nil {
 		hooks.Job = func(about Subject, status func() hold.JobStatus) func() {
 			return in.Job(about, func() inspect.Job { return inspect.Job(status()) })
 		}
 	}
-	return validOption(func(s *settings) { s.svc.Instruments = append(s.svc.Instruments, hooks) })
-}
-
-// combineObservers makes the client's observer call those of all instrumentations too.
-func (s *settings) combineObservers() {
-	if len(s.svc.Instruments) == 0 {
-		return
-	}
-	var all []func(Event)
-	for _, in := range s.svc.Instruments {
-		if in.Observe != nil {
-			all = append(all, in.Observe)
-		}
-	}
-	if s.svc.Observe != nil {
-		all = append(all, s.svc.Observe)
-	}
-	s.svc.Observe = s.svc.CombineObservers(all)
+	return validOption(func(s *settings) { s.notify.Instruments = append(s.notify.Instruments, hooks) })
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/conn/transport"
 	"github.com/holdfast-go/holdfast/internal/engine/core"
 	"github.com/holdfast-go/holdfast/internal/engine/lease"
+	"github.com/holdfast-go/holdfast/internal/engine/notify"
 )
 
 // Option configures a Client. [New] and [Open] return [ErrInvalid] if an option is invalid.
@@ -40,6 +41,7 @@ func invalidOption(format string, args ...any) Option {
 // settings is the configuration of a client under construction.
 type settings struct {
 	svc       *core.Services
+	notify    notify.Config
 	batch     int
 	poll      time.Duration
 	idle      time.Duration // of the pub/sub connection; 0 means the default
@@ -388,7 +390,7 @@ func WithLogger(log *slog.Logger) Option {
 	if log == nil {
 		return invalidOption("WithLogger(nil): omit the option instead")
 	}
-	return validOption(func(s *settings) { s.svc.Log = log })
+	return validOption(func(s *settings) { s.notify.Log = log })
 }
 
 // RedisLogger returns an adapter that makes go-redis write its messages to log as warnings, instead of to stderr:

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
-	"github.com/holdfast-go/holdfast/internal/engine/core"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lease"
+	"github.com/holdfast-go/holdfast/internal/engine/notify"
 	"github.com/holdfast-go/holdfast/internal/feature/ensure"
 	"github.com/holdfast-go/holdfast/internal/feature/result"
 	"github.com/holdfast-go/holdfast/rlock"
@@ -110,7 +110,7 @@ func Ensure[T any](ctx context.Context, c *Client, name string,
 	if err := l.Object().Validate(ctx, "ensure"); err != nil {
 		return none, err
 	}
-	c.services.Setup.CheckOptions(&options)
+	c.services.Notify.Setup.CheckOptions(&options)
 	value, found, err := load(ctx)
 	if err != nil {
 		return none, err
@@ -187,7 +187,7 @@ func (c *Client) Idempotent(ctx context.Context, name string, keep time.Duration
 	if err := lease.CheckKept(keep, "time to keep the result"); err != nil {
 		return Result{}, err
 	}
-	c.services.Setup.CheckUnit(core.KeepTime, keep)
+	c.services.Notify.Setup.CheckUnit(notify.KeepTime, keep)
 	out, err := result.Do(ctx, c, c.locks().PlainLock(name), result.Request{Func: fn, Keep: keep, Site: hold.CallSiteAt(1), Options: opts, OutlastsCaller: true})
 	return Result(out), err
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/base/slip"
 	"github.com/holdfast-go/holdfast/internal/conn/dial"
 	"github.com/holdfast-go/holdfast/internal/conn/restarts"
-	"github.com/holdfast-go/holdfast/internal/engine/core"
+	"github.com/holdfast-go/holdfast/internal/engine/notify"
 	"github.com/holdfast-go/holdfast/internal/feature/checkup"
 )
 
@@ -129,21 +129,21 @@ const (
 
 // warn logs a warning for each setting that is valid, but was probably not meant. It returns them for Diagnose.
 func (s *settings) warn(longDelays []dial.Delay) (checks []checkup.Check) {
-	add := func(name checkup.Name, w core.Warning) {
-		s.svc.Setup.Warn(w.Detail, w)
+	add := func(name checkup.Name, w notify.Warning) {
+		s.svc.Notify.Setup.Warn(w.Detail, w)
 		checks = append(checks, checkup.Check{Name: name, Status: checkup.Warning, Detail: w.Detail, Advice: w.Advice})
 	}
 	for _, d := range longDelays {
 		add(checkup.Connection, longDelayWarning(d))
 	}
 	if slip.LacksUnit(s.givenLease) {
-		add(checkup.Connection, core.UnitWarning("WithLease", s.givenLease))
+		add(checkup.Connection, notify.UnitWarning("WithLease", s.givenLease))
 	}
 	if slip.LacksUnit(s.givenTokenTTL) {
-		add(checkup.Connection, core.UnitWarning("WithTokenTTL", s.givenTokenTTL))
+		add(checkup.Connection, notify.UnitWarning("WithTokenTTL", s.givenTokenTTL))
 	}
 	if d := s.givenReplicaTimeout; 0 < d && d < time.Millisecond {
-		add(checkup.Replicas, core.UnitWarning("the timeout of WithReplicas", d))
+		add(checkup.Replicas, notify.UnitWarning("the timeout of WithReplicas", d))
 	}
 	return checks
 }
@@ -163,14 +163,14 @@ func (s *settings) infoRisks() string {
 func (s *settings) warnOfDeniedInfo() {
 	const message = "this user may not run INFO"
 	if risks := s.infoRisks(); risks != "" {
-		s.svc.Setup.Warn(message, core.Warning{Level: slog.LevelWarn, Message: message, Detail: risks, Advice: "grant +info, after any -@dangerous"})
+		s.svc.Notify.Setup.Warn(message, notify.Warning{Level: slog.LevelWarn, Message: message, Detail: risks, Advice: "grant +info, after any -@dangerous"})
 	}
 }
 
-func longDelayWarning(d dial.Delay) core.Warning {
-	return core.Warning{
+func longDelayWarning(d dial.Delay) notify.Warning {
+	return notify.Warning{
 		Level:   slog.LevelWarn,
-		Message: core.UnitMessage,
+		Message: notify.UnitMessage,
 		Detail:  fmt.Sprintf("%s is %v", d.Parameter, d.Value),
 		Advice:  fmt.Sprintf("if that comes from a URL and was meant in milliseconds, write %s=%.0fms: a number without a unit means seconds", d.Parameter, d.Value.Seconds()),
 	}

@@ -48,11 +48,11 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	defer stop()
 	err := svc.Drain.Run(ctx)
 	if site := hold.CallSiteAt(1); svc.Drain.IsTransportClosed() {
-		svc.WarnAboutCode(site, "holdfast: the go-redis client was closed before Shutdown, so a release has failed: "+
+		svc.Notify.WarnAboutCode(site, "holdfast: the go-redis client was closed before Shutdown, so a release has failed: "+
 			"call Shutdown first, and then close the go-redis client", "asked", site)
 	}
 	if key, n := svc.Drain.UnreleasedPermits(); n > 0 { // no error, because another process may release them
-		svc.Log.Warn("holdfast: Shutdown has left permits of a plain semaphore; they leak unless another process releases them", "key", key, "permits", n)
+		svc.Notify.Log.Warn("holdfast: Shutdown has left permits of a plain semaphore; they leak unless another process releases them", "key", key, "permits", n)
 	}
 	return errors.Join(err, c.close(ctx))
 }
@@ -105,13 +105,13 @@ func (c *Client) stop(ctx context.Context) (err error) {
 		err = c.owned.Close()
 	}
 	if !waitForTasks(closeTimeout) {
-		svc.Log.Warn("holdfast: closed with commands in flight; they end after the ReadTimeout of the go-redis client")
+		svc.Notify.Log.Warn("holdfast: closed with commands in flight; they end after the ReadTimeout of the go-redis client")
 	}
 	flushTime := minFlush
 	if ctx.Err() == nil {
 		flushTime = max(closeTimeout-time.Since(start), minFlush)
 	}
-	svc.Flush(time.Now().Add(flushTime))
+	svc.Notify.Flush(time.Now().Add(flushTime))
 	return err
 }
 

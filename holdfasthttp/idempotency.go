@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/internal/base/slip"
 	"github.com/holdfast-go/holdfast/internal/engine/core"
+	"github.com/holdfast-go/holdfast/internal/engine/notify"
 )
 
 // IdempotencyConfig configures [Idempotency]. Caller is required.
@@ -88,7 +89,7 @@ func Idempotency(client *holdfast.Client, cfg IdempotencyConfig) (Middleware, er
 	case cfg.MaxRequestBytes < 0 || cfg.MaxResponseBytes < 0:
 		return nil, errs.Invalid("Idempotency: MaxRequestBytes and MaxResponseBytes must not be negative")
 	}
-	core.ServicesOf(client).Setup.CheckUnitTo(cfg.Log, core.KeepTime, cfg.Keep)
+	core.ServicesOf(client).Notify.Setup.CheckUnitTo(cfg.Log, notify.KeepTime, cfg.Keep)
 	shared := idempotency{
 		client: client, cfg: cfg, mayRepeat: cfg.Retryable != nil && cfg.Retryable(http.StatusInternalServerError),
 		failures: &failureLog{log: cfg.Log}, unknowns: &nameLimit{}, storedFailure: &sync.Once{},

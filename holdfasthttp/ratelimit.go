@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/base/slip"
 	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/engine/core"
+	"github.com/holdfast-go/holdfast/internal/engine/notify"
 	"github.com/holdfast-go/holdfast/rquota"
 )
 
@@ -129,7 +130,7 @@ func RateLimit(client *holdfast.Client, cfg RateLimitConfig) (Middleware, error)
 	case !policyName.MatchString(cfg.Name):
 		return nil, errs.Invalid("RateLimit: Name %s must have 1 to 64 letters, digits or any of -_.", errs.Quote(cfg.Name))
 	}
-	core.ServicesOf(client).Setup.CheckUnitTo(cfg.Log, core.LimiterInterval, cfg.Per)
+	core.ServicesOf(client).Notify.Setup.CheckUnitTo(cfg.Log, notify.LimiterInterval, cfg.Per)
 	l := &rateLimit{
 		cfg:      cfg,
 		failures: failureLog{log: cfg.Log},

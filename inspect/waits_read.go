@@ -114,8 +114,8 @@ func (r Reader) Announce(c report.Cycle, now int64) error {
 		victim = d.Steps[0].Label()
 	}
 	const hint = "if one of these calls runs in a goroutine that its holder doesn't wait for, give it its own owner with WithOwner(context.WithoutCancel(ctx))"
-	r.Services.Log.ErrorContext(repeat.AtLine(w.Where), "holdfast: deadlock", "name", w.Name, "cycle", d.String(), "victim", victim, "hint", hint)
-	r.Services.EmitLater(DeadlockFound{
+	r.Services.Notify.Log.ErrorContext(repeat.AtLine(w.Where), "holdfast: deadlock", "name", w.Name, "cycle", d.String(), "victim", victim, "hint", hint)
+	r.Services.Notify.EmitLater(DeadlockFound{
 		Name: w.Name, Kind: w.Kind, Permits: 1, Context: context.Background(),
 		Deadlock: d,
 		Victim:   own == 0 && c[0].Waiter.Breakable,

@@ -91,12 +91,12 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Ter
 		hasWorked = hasWorked || err == nil || lock.IsNewDenial(err)
 		switch {
 		case ctx.Err() == nil && errors.Is(err, errs.ErrNotReplicated): // temporary
-			e.svc.Log.Warn("holdfast: a term could not begin, campaigning again", "name", e.Name(), "cause", err)
+			e.svc.Notify.Log.Warn("holdfast: a term could not begin, campaigning again", "name", e.Name(), "cause", err)
 		case ctx.Err() == nil && !errors.Is(err, errs.ErrClosed) && script.MayPass(err, hasWorked):
 			delay = deniedBackoff
 			if time.Since(loggedAt) >= deniedLogInterval {
 				loggedAt = time.Now()
-				e.svc.Log.Warn("holdfast: a term could not begin, campaigning again", "name", e.Name(), "cause", err)
+				e.svc.Notify.Log.Warn("holdfast: a term could not begin, campaigning again", "name", e.Name(), "cause", err)
 			}
 		case err != nil:
 			return err
@@ -107,7 +107,7 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, t Ter
 				return errors.Join(fmt.Errorf("%w: running for %s", errs.ErrClosed, errs.Quote(e.Name())), err)
 			}
 			if ended != nil {
-				e.svc.Log.Warn("holdfast: a term ended early, campaigning again", "name", e.Name(), "cause", ended, "returned", err)
+				e.svc.Notify.Log.Warn("holdfast: a term ended early, campaigning again", "name", e.Name(), "cause", ended, "returned", err)
 			} else if err != nil && (ctx.Err() == nil || !errors.Is(err, ctx.Err())) {
 				return err
 			}
@@ -145,12 +145,12 @@ func (e *Election) term(ctx context.Context, h hold.Impl, lead func(context.Cont
 			ended = cmp.Or(ended, uerr)
 		} else if uerr != nil && !errors.Is(uerr, errs.ErrNotHeld) {
 			e.svc.Drain.NoteFunctionRelease(uerr)
-			e.svc.Log.WarnContext(repeat.Usually(), "holdfast: stepping down is unconfirmed; the next leader may have to wait until the lease expires", "name", e.Name(), "cause", uerr)
+			e.svc.Notify.Log.WarnContext(repeat.Usually(), "holdfast: stepping down is unconfirmed; the next leader may have to wait until the lease expires", "name", e.Name(), "cause", uerr)
 		}
 	}()
 	t.announcing.Go(func() { // notifies watchers; if it fails, they find out at their next poll
 		if err := t.proclaim(announceCtx, 1, ""); err != nil {
-			e.svc.Log.Debug("holdfast: a new term could not be proclaimed", "name", e.Name(), "cause", err)
+			e.svc.Notify.Log.Debug("holdfast: a new term could not be proclaimed", "name", e.Name(), "cause", err)
 		}
 	})
 	return nil, lead(h.Context(), Term{t})

@@ -36,7 +36,7 @@ func (g *Group) newList(op string, shards []string) (*list, error) {
 		if _, err := g.obj.Svc.Key(g.electionName(shard)); err != nil {
 			return nil, err
 		}
-		g.obj.Svc.Setup.CheckName(shard, shard)
+		g.obj.Svc.Notify.Setup.CheckName(shard, shard)
 		l.shards[i] = strings.Clone(shard)
 		size += len(shard)
 	}

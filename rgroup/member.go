@@ -92,7 +92,7 @@ func (m *member) follow(ctx context.Context, fail context.CancelCauseFunc) error
 		case errors.Is(err, errs.ErrClosed) || !script.MayPass(err, hasWorked):
 			return err
 		case !isFailing:
-			svc.Log.Warn("holdfast: the heartbeat of a group member failed, retrying", "name", m.group.Name(), "cause", err)
+			svc.Notify.Log.Warn("holdfast: the heartbeat of a group member failed, retrying", "name", m.group.Name(), "cause", err)
 		}
 		hasWorked, isFailing = hasWorked || err == nil, err != nil
 		m.awaitChange(ctx, watcher.Next(err), min(next.earliest, delay), delay)
@@ -182,6 +182,6 @@ func (m *member) leave(ctx context.Context) {
 	ctx, stop := svc.Runner.WithGrace(ctx)
 	defer stop()
 	if _, err := m.heartbeat(ctx, left, nil, proposal{}); err != nil && !errors.Is(err, errs.ErrClosed) && m.storedList != "" {
-		svc.Log.Warn("holdfast: leaving a group is unconfirmed; its shards may move only when the member expires", "name", m.group.Name(), "cause", err)
+		svc.Notify.Log.Warn("holdfast: leaving a group is unconfirmed; its shards may move only when the member expires", "name", m.group.Name(), "cause", err)
 	}
 }

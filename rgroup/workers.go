@@ -95,7 +95,7 @@ func (ws *workers) start(ctx context.Context, shard string, previous *worker, fa
 
 // run campaigns for a shard and runs it, until ctx is canceled. It returns an error that must end the membership.
 func (ws *workers) run(ctx context.Context, shard string) error {
-	log := ws.group.obj.Svc.Log
+	log := ws.group.obj.Svc.Notify.Log
 	var backoff backoff
 	for {
 		lasted, err := ws.campaign(ctx, shard)
@@ -145,7 +145,7 @@ func (ws *workers) failure(ctx context.Context, shard string, err error) error {
 	case ctx.Err() == nil: // the election drops it if the lock turns out to be lost
 		return &workerError{ws, fmt.Errorf("holdfast: shard %s of group %s: %w", errs.Quote(shard), errs.Quote(ws.group.Name()), err)}
 	case !errors.Is(err, ctx.Err()) && !errors.Is(err, context.Cause(ctx)):
-		ws.group.obj.Svc.Log.Warn("holdfast: a shard returned an error while it was stopping", "name", ws.group.Name(), "shard", shard, "cause", err)
+		ws.group.obj.Svc.Notify.Log.Warn("holdfast: a shard returned an error while it was stopping", "name", ws.group.Name(), "shard", shard, "cause", err)
 	}
 	return nil
 }

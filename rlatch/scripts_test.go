@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/engine/core"
+	"github.com/holdfast-go/holdfast/internal/engine/notify"
 	"github.com/holdfast-go/holdfast/internal/engine/numbered"
 	"github.com/holdfast-go/holdfast/internal/engine/wait"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
@@ -30,6 +31,7 @@ func newBench(t *testing.T, name string) *bench {
 	b := &bench{t: t, rdb: redistest.For(t).Client(t)}
 	scripts := runner.New(b.rdb)
 	b.Latch = NewLatch(&core.Services{
+		Notify:   &notify.Notifier{},
 		Runner:   scripts,
 		Numbered: numbered.New(numbered.Config{Runner: scripts}),
 		Waits:    &wait.Loop{},

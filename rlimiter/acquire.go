@@ -64,7 +64,7 @@ func (l *Limiter) acquire(ctx context.Context, n int64, request wait.Request) er
 	if err := cmp.Or(l.defaultErr, l.validatePermits(opAcquire, n), l.obj.ValidateOpen(ctx, opAcquire)); err != nil {
 		return err
 	}
-	finish := l.obj.Svc.BeginAcquire(l.subject(ctx, n))
+	finish := l.obj.Svc.Notify.BeginAcquire(l.subject(ctx, n))
 	key := l.obj.RedisKey()
 	request.Key, request.Class = key, wait.Class{Wanted: n, Args: l.defaultText}
 	// Callers that want one permit must not starve one that wants many. Those that don't wait bypass them.

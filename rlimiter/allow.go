@@ -41,7 +41,7 @@ func (l *Limiter) Allow(ctx context.Context, n int64) (Decision, error) {
 	if err := cmp.Or(l.defaultErr, l.validatePermits(opAcquire, n), l.obj.ValidateAcquire(ctx, opAcquire)); err != nil {
 		return Decision{}, err
 	}
-	finish := l.obj.Svc.BeginAcquire(l.subject(ctx, n))
+	finish := l.obj.Svc.Notify.BeginAcquire(l.subject(ctx, n))
 	d, err := l.allowQueues().decide(ctx, l, n)
 	if err == nil && !d.Allowed {
 		finish("", busyError{&errs.NotAcquiredError{Name: l.Name(), Remaining: d.RetryAfter, Wanted: n, Free: d.Remaining}})

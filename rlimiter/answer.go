@@ -8,8 +8,8 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/internal/conn/script"
-	"github.com/holdfast-go/holdfast/internal/engine/core"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
+	"github.com/holdfast-go/holdfast/internal/engine/notify"
 	"github.com/holdfast-go/holdfast/internal/engine/numbered"
 )
 
@@ -55,7 +55,7 @@ func (l *Limiter) warnOfStoredRate(detail string, site hold.CallSite) {
 	for field := range l.defaultRate.All() {
 		fields = append(fields, string(field))
 	}
-	l.obj.Svc.WarnStoredLimit(core.StoredLimit{
+	l.obj.Svc.Notify.WarnStoredLimit(notify.StoredLimit{
 		Kind: "limiter", Name: l.Name(), Stored: describeRate(strings.Split(stored, ",")), Default: describeRate(fields),
 		Remedy: "call EnsureRate with the default, or use Client.Quota under a new name, because a quota stores no rate", Site: site,
 	})

@@ -7,9 +7,9 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/base/slip"
 	"github.com/holdfast-go/holdfast/internal/conn/script"
-	"github.com/holdfast-go/holdfast/internal/engine/core"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lease"
+	"github.com/holdfast-go/holdfast/internal/engine/notify"
 	"github.com/holdfast-go/holdfast/internal/engine/numbered"
 )
 
@@ -106,9 +106,9 @@ func (l *Limiter) rateArgs(k Kind, n int64, per time.Duration, opts []RateOption
 		return nil, l.obj.Invalid(opSetRate,
 			"keep alive %v is shorter than the interval %v: the limiter would forget what it has granted", c.KeepAlive, per)
 	}
-	l.obj.Svc.Setup.CheckUnit(core.LimiterInterval, per)
+	l.obj.Svc.Notify.Setup.CheckUnit(notify.LimiterInterval, per)
 	if c.KeepAlive != per {
-		l.obj.Svc.Setup.CheckUnit("KeepAlive", c.KeepAlive)
+		l.obj.Svc.Notify.Setup.CheckUnit("KeepAlive", c.KeepAlive)
 	}
 	return script.ArgsOf(c.Rate, c.Interval.Milliseconds(), int(c.Kind), lease.Round(c.KeepAlive).Milliseconds()), nil
 }

@@ -45,7 +45,7 @@ func (l *Limiter) Release(ctx context.Context, n int64) error {
 		reply, err := l.obj.Mutate(ctx, opName, l.passOn(op))
 		switch {
 		case errors.Is(err, errs.ErrUncertain), errors.Is(err, errs.ErrUnavailable):
-			l.obj.Svc.Emit(hold.Released{Subject: subject, Err: err})
+			l.obj.Svc.Notify.Emit(hold.Released{Subject: subject, Err: err})
 			return err
 		case err != nil:
 			return err
@@ -53,7 +53,7 @@ func (l *Limiter) Release(ctx context.Context, n int64) error {
 			return l.noRateError(opName)
 		}
 		if reply.N <= codeRemainingBase {
-			l.obj.Svc.Emit(hold.Released{Subject: subject})
+			l.obj.Svc.Notify.Emit(hold.Released{Subject: subject})
 			return nil
 		}
 		n = reply.N - codeRemainingBase

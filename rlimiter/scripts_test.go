@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/engine/core"
+	"github.com/holdfast-go/holdfast/internal/engine/notify"
 	"github.com/holdfast-go/holdfast/internal/engine/numbered"
 	"github.com/holdfast-go/holdfast/internal/engine/wait"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
@@ -34,6 +35,7 @@ func newBench(t *testing.T) *bench {
 	name := t.Name()
 	b.Limiter = NewLimiter(&core.Services{
 		ClientID: "client-1",
+		Notify:   &notify.Notifier{},
 		Runner:   scripts,
 		Numbered: numbered.New(numbered.Config{Runner: scripts}),
 		MapName:  func(n string) string { return n },

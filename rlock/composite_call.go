@@ -58,10 +58,10 @@ func (l *composite) call(ctx context.Context, kind string, opts []Option, blocki
 	// attempts stay unmarked so that they count in its place.
 	clients := l.clients()
 	if len(clients) > 0 && !o.Inner {
-		clients[0].Setup.CheckOptions(&o)
+		clients[0].Notify.Setup.CheckOptions(&o)
 	}
-	if i := slices.IndexFunc(clients, (*core.Services).WatchesWaits); i >= 0 && !o.Inner {
-		end := clients[i].BeginWait(hold.Subject{Name: l.name, Kind: kind, Permits: 1, Reentry: l.encloses(owner.ScopeOf(ctx)), Context: ctx})
+	if i := slices.IndexFunc(clients, func(c *core.Services) bool { return c.Notify.WatchesWaits() }); i >= 0 && !o.Inner {
+		end := clients[i].Notify.BeginWait(hold.Subject{Name: l.name, Kind: kind, Permits: 1, Reentry: l.encloses(owner.ScopeOf(ctx)), Context: ctx})
 		defer func() { end(errs.HolderIn(err), err) }()
 	}
 	o.Inner = o.Inner || len(clients) > 0

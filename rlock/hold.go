@@ -150,13 +150,13 @@ func (h *Hold) AtLeast(d time.Duration) error {
 	return h.state().ReserveFor(lease.Round(d))
 }
 
-// checkUnit is core.Setup.CheckUnit for the first client of the hold.
+// checkUnit is notify.Setup.CheckUnit for the first client of the hold.
 func (h *Hold) checkUnit(what string, d time.Duration) {
 	if !slip.LacksUnit(d) {
 		return
 	}
 	if client := cmp.Or(h.holders()...); client != nil {
-		client.Setup.CheckUnit(what, d)
+		client.Notify.Setup.CheckUnit(what, d)
 	}
 }
 

@@ -48,7 +48,7 @@ func (f Factory) ResumeMulti(ctx context.Context, handle string, resume resumeFu
 	if err != nil {
 		return nil, err
 	}
-	f.Services.Setup.CheckOptions(&o)
+	f.Services.Notify.Setup.CheckOptions(&o)
 	opts = o.ForMember()
 	handle = strings.Clone(handle) // the undo outlives the call
 	unlockHandle, err := f.Services.LockHandle(ctx, "resume", name, handle)
@@ -77,7 +77,7 @@ func (f Factory) ResumeMulti(ctx context.Context, handle string, resume resumeFu
 					err = errors.Join(releaseAll(context.Background(), g.members)...)
 				}
 				if err != nil {
-					f.Services.Log.Warn("holdfast: resume failed and could not be undone; the handle is no longer valid",
+					f.Services.Notify.Log.Warn("holdfast: resume failed and could not be undone; the handle is no longer valid",
 						"name", name, "cause", err)
 				}
 			}

@@ -52,7 +52,7 @@ func (q *Quota) Acquire(ctx context.Context, costs ...Amount) (*Grant, error) {
 	if err != nil {
 		return nil, err
 	}
-	finish := q.obj.Svc.BeginAcquire(q.subject(ctx))
+	finish := q.obj.Svc.Notify.BeginAcquire(q.subject(ctx))
 	grant, err := q.await(ctx, amounts, object.Caller{Kind: kind, Role: hold.Standing, Site: hold.CallSiteAt(1)})
 	if busy, ok := errors.AsType[*errs.NotAcquiredError](err); ok {
 		err = fmt.Errorf("%w, which is too late (%w)", q.exhausted(busy.Remaining), context.DeadlineExceeded)

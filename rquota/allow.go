@@ -59,7 +59,7 @@ func (q *Quota) Allow(ctx context.Context, costs ...Amount) (Decision, error) {
 	if err != nil {
 		return Decision{}, err
 	}
-	finish := q.obj.Svc.BeginAcquire(q.subject(ctx))
+	finish := q.obj.Svc.Notify.BeginAcquire(q.subject(ctx))
 	d, err := q.decide(amounts, "charge", func(call script.Call) (script.Reply, error) {
 		if q.obj.Svc.Runner.RequiresReplicas {
 			call = call.Replicated(isCharged)

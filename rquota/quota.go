@@ -62,7 +62,7 @@ func New(s *core.Services, name string, limits ...Limit) *Quota {
 		return q
 	}
 	for _, l := range limits {
-		s.Setup.CheckUnit("the period of a quota's limit", l.period)
+		s.Notify.Setup.CheckUnit("the period of a quota's limit", l.period)
 	}
 	return q
 }
@@ -88,7 +88,7 @@ func (q *Quota) Pause(ctx context.Context, d time.Duration) error {
 	if d < time.Microsecond || d > maxPeriod {
 		return q.obj.Invalid(opPause, "%v must be between a microsecond and ten years; pass a duration such as 30*time.Second", d)
 	}
-	q.obj.Svc.Setup.CheckUnit("the time of Pause", d)
+	q.obj.Svc.Notify.Setup.CheckUnit("the time of Pause", d)
 	_, err := q.obj.Send(ctx, opPause, script.NewCall(pauseScript, []string{q.obj.RedisKey()}, d.Microseconds()))
 	return err
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/engine/drain"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lease"
+	"github.com/holdfast-go/holdfast/internal/engine/notify"
 	"github.com/holdfast-go/holdfast/internal/engine/numbered"
 	"github.com/holdfast-go/holdfast/internal/engine/object"
 	"github.com/holdfast-go/holdfast/internal/engine/wait"
@@ -124,7 +125,7 @@ type acquisition struct {
 }
 
 func (e *Expirable) newAcquisition(opName string, wanted int, options hold.Options) acquisition {
-	e.svc.Setup.CheckOptions(&options)
+	e.svc.Notify.Setup.CheckOptions(&options)
 	return acquisition{
 		sem:       e,
 		svc:       e.svc,
@@ -142,17 +143,17 @@ func (a *acquisition) run(ctx context.Context, acquire, undo func() error) (perm
 	if err := a.sem.obj.ValidateOpen(ctx, a.op); err != nil {
 		return nil, err
 	}
-	var trackers []*core.Tracker
+	var trackers []*notify.Tracker
 	isComplete := false
 	isReported := false
 	defer func() {
 		if !isComplete || !isReported { // no permits, or a hook has called runtime.Goexit and nobody gets them
 			for _, p := range permits {
-				a.svc.WarnUnreleased(a.sem.Name(), p.Release(context.WithoutCancel(ctx)))
+				a.svc.Notify.WarnUnreleased(a.sem.Name(), p.Release(context.WithoutCancel(ctx)))
 			}
 		}
 	}()
-	finish := a.svc.BeginAcquire(a.sem.subject(ctx, a.wanted, ""))
+	finish := a.svc.Notify.BeginAcquire(a.sem.subject(ctx, a.wanted, ""))
 	defer func() {
 		finish("", err, trackers...)
 		isReported = true

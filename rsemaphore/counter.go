@@ -219,7 +219,7 @@ func (s counter) validateTTL(opName string, d time.Duration) (int64, error) {
 	if problem := slip.MissingUnit(d); problem != "" {
 		return 0, s.obj.Invalid(opName, "TTL %s", problem)
 	}
-	s.svc.Setup.CheckUnit("the TTL of a semaphore", d)
+	s.svc.Notify.Setup.CheckUnit("the TTL of a semaphore", d)
 	return lease.Round(d).Milliseconds(), nil
 }
 

@@ -5,8 +5,8 @@ import (
 	"strconv"
 
 	"github.com/holdfast-go/holdfast/internal/conn/script"
-	"github.com/holdfast-go/holdfast/internal/engine/core"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
+	"github.com/holdfast-go/holdfast/internal/engine/notify"
 	"github.com/holdfast-go/holdfast/internal/engine/numbered"
 )
 
@@ -64,7 +64,7 @@ func (s counter) applyDefault(op numbered.Operation) numbered.Operation {
 
 // warnOfStored logs the detail of a reply of default.lua.
 func (s *Semaphore) warnOfStored(free string, site hold.CallSite) {
-	s.svc.WarnStoredLimit(core.StoredLimit{
+	s.svc.Notify.WarnStoredLimit(notify.StoredLimit{
 		Kind: "semaphore", Name: s.Name(), Stored: "at least " + free, Default: strconv.FormatInt(s.defaultPermits, 10), Site: site,
 		Remedy: "call Delete while no permit is in use, or use ExpirableSemaphore with WithLimit, which stores no number",
 	})
@@ -72,7 +72,7 @@ func (s *Semaphore) warnOfStored(free string, site hold.CallSite) {
 
 // warnOfStored logs the detail of a reply of permits_default.lua.
 func (e *Expirable) warnOfStored(total string, site hold.CallSite) {
-	e.svc.WarnStoredLimit(core.StoredLimit{
+	e.svc.Notify.WarnStoredLimit(notify.StoredLimit{
 		Kind: HandleKind, Name: e.Name(), Stored: total, Default: strconv.FormatInt(e.defaultPermits, 10), Site: site,
 		Remedy: "use WithLimit, which stores no number; or call SetPermits with the default if Java clients share the name",
 	})

@@ -140,7 +140,7 @@ func (e *Expirable) Extend(ctx context.Context, id string, d time.Duration) erro
 	if d <= 0 {
 		return errs.Invalid("extend a permit of %s by %v: the duration must be positive", errs.Quote(e.Name()), d)
 	}
-	e.svc.Setup.CheckUnit("the time of Extend", d)
+	e.svc.Notify.Setup.CheckUnit("the time of Extend", d)
 	return e.extend(ctx, i, lease.Round(d))
 }
 

@@ -51,7 +51,7 @@ func (g *grant) releaseAfterMargin() {
 		return
 	}
 	if err := g.sem.releaseExisting(context.Background(), []id{g.id}); err != nil && !errors.Is(err, errs.ErrClosed) {
-		g.svc.Log.Warn("holdfast: could not release a permit that was held too long; it expires by itself",
+		g.svc.Notify.Log.Warn("holdfast: could not release a permit that was held too long; it expires by itself",
 			"name", g.lease.Name, "permit", g.lease.Field, "cause", err)
 	}
 }

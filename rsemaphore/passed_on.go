@@ -140,21 +140,21 @@ func (g *grant) logLoss(cause error) {
 	look := func() {
 		switch n, err := g.sem.readCounts(context.Background(), string(g.id)); {
 		case errors.Is(err, errs.ErrClosed): // the permit may well be held
-			g.svc.Log.Warn(lossMessage, attrs...)
+			g.svc.Notify.Log.Warn(lossMessage, attrs...)
 		case err == nil && n.expiry == 0: // Redis can't tell a release from a loss
-			g.svc.LogExpiry(slog.LevelWarn, g.callSite, lossMessage+"? ignore this if another process has released it by its ID", attrs...)
+			g.svc.Notify.LogExpiry(slog.LevelWarn, g.callSite, lossMessage+"? ignore this if another process has released it by its ID", attrs...)
 		case err != nil || n.expiry <= g.askedUntil.Load():
-			g.svc.LogExpiry(slog.LevelError, g.callSite, lossMessage, attrs...)
+			g.svc.Notify.LogExpiry(slog.LevelError, g.callSite, lossMessage, attrs...)
 		default:
-			g.svc.Log.Info("holdfast: a permit's lease has ended here, and another client has extended it", "name", g.lease.Name, "permit", g.lease.Field)
+			g.svc.Notify.Log.Info("holdfast: a permit's lease has ended here, and another client has extended it", "name", g.lease.Name, "permit", g.lease.Field)
 		}
 	}
 	switch hasExpired := g.isFixed() && !errors.Is(cause, errs.ErrHeldTooLong) && g.lease.Passed(time.Now()); {
 	case !hasExpired:
-		g.svc.LogAboutHold(slog.LevelError, g.callSite, lossMessage, attrs...)
+		g.svc.Notify.LogAboutHold(slog.LevelError, g.callSite, lossMessage, attrs...)
 	case !g.isIDKnown.Load():
-		g.svc.LogExpiry(slog.LevelError, g.callSite, lossMessage, attrs...)
-	case g.svc.MayQueryForExpiry(g.callSite) && !g.svc.Tasks.Go(look):
-		g.svc.Log.Warn(lossMessage, attrs...)
+		g.svc.Notify.LogExpiry(slog.LevelError, g.callSite, lossMessage, attrs...)
+	case g.svc.Notify.MayQueryForExpiry(g.callSite) && !g.svc.Tasks.Go(look):
+		g.svc.Notify.Log.Warn(lossMessage, attrs...)
 	}
 }

@@ -115,7 +115,7 @@ func (s *Semaphore) acquire(ctx context.Context, n int64, opts []Option, blockin
 	if err := s.obj.ValidateOpen(ctx, opAcquire); err != nil {
 		return err
 	}
-	finish := s.svc.BeginAcquire(s.subject(ctx, n))
+	finish := s.svc.Notify.BeginAcquire(s.subject(ctx, n))
 	request := s.request(n, options, blocking)
 	request.What = opAcquire
 	request.Acquirer = countAcquirer{s}
@@ -123,7 +123,7 @@ func (s *Semaphore) acquire(ctx context.Context, n int64, opts []Option, blockin
 	isReported := false
 	defer func() {
 		if err == nil && !isReported { // the observer has called runtime.Goexit, so nobody would release them
-			s.svc.WarnUnreleased(s.Name(), s.Release(context.WithoutCancel(ctx), n))
+			s.svc.Notify.WarnUnreleased(s.Name(), s.Release(context.WithoutCancel(ctx), n))
 		}
 	}()
 	finish("", err)
@@ -200,7 +200,7 @@ func (s *Semaphore) release(ctx context.Context, n int64, ifExists bool) (bool, 
 	defer s.svc.Drain.ReleasedPermits(s.obj.RedisKey(), n)
 	existed, err := s.mutateAdd(ctx, opRelease, n, s.releaseOp(n, ifExists))
 	if existed || errors.Is(err, errs.ErrUncertain) || errors.Is(err, errs.ErrUnavailable) {
-		s.svc.Emit(hold.Released{Subject: s.subject(ctx, n), Err: err})
+		s.svc.Notify.Emit(hold.Released{Subject: s.subject(ctx, n), Err: err})
 	}
 	return existed, err
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/engine/core"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
+	"github.com/holdfast-go/holdfast/internal/engine/notify"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlock"
 )
@@ -54,7 +55,7 @@ func TestMultiLockHandleIsResumedWhateverItsSize(t *testing.T) {
 		resumed++
 		return member, nil
 	}
-	h, err := rlock.Factory{Services: &core.Services{CommandTimeout: redistest.Hang}}.ResumeMulti(t.Context(), stored.String(), resume)
+	h, err := rlock.Factory{Services: &core.Services{Notify: &notify.Notifier{}, CommandTimeout: redistest.Hang}}.ResumeMulti(t.Context(), stored.String(), resume)
 	require.NoError(t, err)
 	require.Equal(t, maxMembers+1, resumed)
 	require.NoError(t, h.Context().Err())

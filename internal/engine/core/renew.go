@@ -12,7 +12,6 @@ import (
 	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/conn/timeouts"
-	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lease"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
@@ -140,19 +139,4 @@ func (s *Services) renewalTimeout(leases []*watchdog.Lease) time.Duration {
 // failover: each confirmation would wait for replicas, and delay the report of the loss.
 func (s *Services) mayBeBehindShardingProxy(key string) bool {
 	return !s.Runner.IsCluster && s.Runner.Server(key).Need() == 0
-}
-
-// EmitRenewal queues a Renewed or RenewalFailed event, or drops it if the observer is far behind. It emits
-// nothing for a lease that is gone: its holder emits HoldLost.
-func (s *Services) EmitRenewal(l *watchdog.Lease, r watchdog.Result) {
-	subject := hold.Subject{Name: l.Name, Kind: l.Kind, Owner: l.Field, Permits: 1, Context: context.Background()}
-	switch r.Verdict {
-	case watchdog.Renewed:
-		e := hold.Renewed{Subject: subject, Until: l.Deadline()}
-		s.events.TryAdd(func() { s.Emit(e) })
-	case watchdog.Unknown:
-		e := hold.RenewalFailed{Subject: subject, Err: r.Err, Until: l.Deadline()}
-		s.events.TryAdd(func() { s.Emit(e) })
-	case watchdog.Gone:
-	}
 }

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,7 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/engine/drain"
-	"github.com/holdfast-go/holdfast/internal/engine/hold"
+	"github.com/holdfast-go/holdfast/internal/engine/notify"
 	"github.com/holdfast-go/holdfast/internal/engine/numbered"
 	"github.com/holdfast-go/holdfast/internal/engine/report"
 	"github.com/holdfast-go/holdfast/internal/engine/sched"
@@ -28,6 +27,7 @@ import (
 // Services is the configuration and the dependencies that all primitives of one client share.
 type Services struct {
 	ClientID string
+	Notify   *notify.Notifier
 	Runner   *script.Runner
 	Tasks    *task.Group
 	Waits    *wait.Loop
@@ -51,24 +51,13 @@ type Services struct {
 	StringLocks bool
 	// MapName maps a name to its key.
 	MapName func(string) string
-	Log     *slog.Logger
-	Setup   Setup
-	Repeats repeat.Limit
-	// Observe receives events. It is nil if there is no observer. Call it through Emit.
-	Observe func(hold.Event)
-	// Instruments are called only if there is an observer too.
-	Instruments []Instrumentation
 	// Reports publishes slow waits and long holds. It is nil if that is turned off.
 	Reports *report.Reporter
 	Permits report.HeldPermits
 
-	states sync.Map   // see StateOf
-	events task.Queue // events that no call of the user's caused
-	logs   logQueue
+	states sync.Map // see StateOf
 
 	handles sync.Map // handle being resumed -> channel that is closed afterwards
-
-	failedReleases failedReleases
 
 	restarts restartWatch
 
@@ -110,22 +99,15 @@ func (s *Services) ReportsKey() (key string, err error) {
 func (s *Services) OnPublishDenied(key string) {
 	s.Scheduler.PublishRefused()
 	const message = "holdfast: PUBLISH is denied, so waiters fall back to polling; grant this user the lock's channels, or check that the server supports pub/sub"
-	if _, isDue := s.Repeats.Admit(message, "", repeat.Forever); isDue {
-		s.Log.WarnContext(repeat.Admitted(), message, "key", key)
+	if _, isDue := s.Notify.Repeats.Admit(message, "", repeat.Forever); isDue {
+		s.Notify.Log.WarnContext(repeat.Admitted(), message, "key", key)
 	}
 }
 
 // WarnQueueDenied logs that a script could not use the queue of clients.
 func (s *Services) WarnQueueDenied(key string) {
-	s.Log.WarnContext(repeat.Once(""), "holdfast: the queue of waiting clients is denied, so they race for each release; grant this user the permissions in docs/acl.md",
+	s.Notify.Log.WarnContext(repeat.Once(""), "holdfast: the queue of waiting clients is denied, so they race for each release; grant this user the permissions in docs/acl.md",
 		"key", sched.QueueKey(key))
-}
-
-// WarnUnreleased logs the error of a release that has no caller to return it to. It does nothing if err is nil.
-func (s *Services) WarnUnreleased(name string, err error) {
-	if err != nil {
-		s.Log.Warn("holdfast: a release is unconfirmed after a hook called runtime.Goexit", "name", name, "cause", err)
-	}
 }
 
 // Send runs a script, and retries until the command timeout. See script.Runner.Do.

@@ -8,10 +8,10 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/internal/base/task"
-	"github.com/holdfast-go/holdfast/internal/engine/core"
 	"github.com/holdfast-go/holdfast/internal/engine/drain"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lease"
+	"github.com/holdfast-go/holdfast/internal/engine/notify"
 	"github.com/holdfast-go/holdfast/internal/engine/owner"
 	"github.com/holdfast-go/holdfast/internal/engine/sched"
 	"github.com/holdfast-go/holdfast/internal/engine/wait"
@@ -31,7 +31,7 @@ type Call struct {
 	err     error
 	blocker string
 	// endAcquire reports the result. It is nil if there is no observer, and after its call.
-	endAcquire func(blocker string, err error, trackers ...*core.Tracker)
+	endAcquire func(blocker string, err error, trackers ...*notify.Tracker)
 }
 
 // BeginTry begins what TryLock does without the option Wait, and doesn't block. It returns false if the call has failed
@@ -55,7 +55,7 @@ func (c *Call) prepare(ctx context.Context, l *Lock, site hold.CallSite, opts []
 		return err
 	}
 	if !o.Inner { // otherwise the call around it has checked them
-		l.svc.Setup.CheckOptions(&o)
+		l.svc.Notify.Setup.CheckOptions(&o)
 	}
 	scope := owner.ScopeOf(ctx)
 	now := time.Now()
@@ -88,7 +88,7 @@ func (c *Call) prepare(ctx context.Context, l *Lock, site hold.CallSite, opts []
 		majority:        o.Majority,
 		unreported:      o.Unreported,
 		inner:           o.Inner,
-		reenters:        l.svc.Observe != nil && l.Encloses(scope),
+		reenters:        l.svc.Notify.Observe != nil && l.Encloses(scope),
 		callSite:        cmp.Or(o.CallSite, site),
 		callerDone:      ctx.Done(),
 	}
@@ -105,10 +105,10 @@ func (c *Call) run(ctx context.Context) (hold.Impl, error) {
 
 func (c *Call) begin(ctx context.Context, sendAndUnlock func(*entry)) {
 	svc := c.lock.svc
-	if svc.Observe != nil {
+	if svc.Notify.Observe != nil {
 		about := c.req.subject(c.lock.Name())
 		about.Context = ctx
-		c.endAcquire = svc.BeginAcquire(about)
+		c.endAcquire = svc.Notify.BeginAcquire(about)
 	}
 	if c.err = svc.Waits.CheckCall(ctx, c.entry.name, c.req.call); c.err == nil {
 		c.grant, c.waiter, c.err = c.entry.submit(&c.req, sendAndUnlock)
@@ -146,7 +146,7 @@ func (c *Call) Finish(ctx context.Context) (hold.Impl, error) {
 	return h, nil
 }
 
-func (c *Call) report(tracker *core.Tracker) {
+func (c *Call) report(tracker *notify.Tracker) {
 	if end := c.endAcquire; end != nil {
 		c.endAcquire = nil
 		end(cmp.Or(c.blocker, errs.HolderIn(c.err)), c.err, tracker)
@@ -167,7 +167,7 @@ func (c *Call) Close(ctx context.Context) {
 		e.unlock()
 	}
 	if g := c.grant; g != nil {
-		defer func() { c.lock.svc.WarnUnreleased(c.lock.Name(), e.release(context.WithoutCancel(ctx), g)) }()
+		defer func() { c.lock.svc.Notify.WarnUnreleased(c.lock.Name(), e.release(context.WithoutCancel(ctx), g)) }()
 		c.report(g.tracker)
 	}
 	c.report(nil)

@@ -103,14 +103,14 @@ func (e *entry) warnSelfDeadlockLocked(w *waiter, blocker hold.CallSite, message
 	if inside == nil {
 		w.isWarnedOf = true
 		e.afterUnlockLocked(func() {
-			e.svc.WarnAboutCode(waits, message, "name", e.name, "held", blocker, "waits", waits)
+			e.svc.Notify.WarnAboutCode(waits, message, "name", e.name, "held", blocker, "waits", waits)
 		})
 		return
 	}
 	// A harmless wait of a second may have used up this line's warning. The call then needs the record of a slow wait.
-	w.isWarnedOf = e.svc.Repeats.IsDue(itselfMessage, waits.String())
+	w.isWarnedOf = e.svc.Notify.Repeats.IsDue(itselfMessage, waits.String())
 	e.afterUnlockLocked(func() {
-		e.svc.WarnAboutCode(waits, itselfMessage, "name", e.name, "inside", inside.callSite, "held", blocker, "waits", waits)
+		e.svc.Notify.WarnAboutCode(waits, itselfMessage, "name", e.name, "inside", inside.callSite, "held", blocker, "waits", waits)
 	})
 }
 
@@ -121,7 +121,7 @@ func (e *entry) isExplainedLocked(w *waiter) bool {
 		return false
 	}
 	line := w.req.callSite.String()
-	return !e.svc.Repeats.IsDue(anotherHoldMessage, line) || !e.svc.Repeats.IsDue(itselfMessage, line)
+	return !e.svc.Notify.Repeats.IsDue(anotherHoldMessage, line) || !e.svc.Notify.Repeats.IsDue(itselfMessage, line)
 }
 
 const (

@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/engine/drain"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lease"
+	"github.com/holdfast-go/holdfast/internal/engine/notify"
 	"github.com/holdfast-go/holdfast/internal/engine/sched"
 	"github.com/holdfast-go/holdfast/internal/engine/wait"
 	"github.com/holdfast-go/holdfast/watchdog"
@@ -78,7 +79,7 @@ func runInBubble(t *testing.T, test func(t *testing.T, s *fakeRedis)) {
 			Lease:          30 * time.Second,
 			CommandTimeout: 3 * time.Second,
 			MapName:        func(name string) string { return name },
-			Log:            log,
+			Notify:         notify.New(notify.Config{Log: log}, tasks),
 		}
 		s.Scheduler = &sched.Scheduler{
 			ClientID:          s.ClientID,

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
-	"github.com/holdfast-go/holdfast/internal/engine/core"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lease"
+	"github.com/holdfast-go/holdfast/internal/engine/notify"
 	"github.com/holdfast-go/holdfast/internal/engine/owner"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
@@ -40,7 +40,7 @@ type grant struct {
 	since      time.Time
 	callSite   hold.CallSite
 	callerDone <-chan struct{} // of the context of that call
-	tracker    *core.Tracker   // nil if there is no observer
+	tracker    *notify.Tracker // nil if there is no observer
 	majority   *hold.Majority  // nil unless it is a member of a quorum
 	role       hold.Role
 	origin     lease.Origin // of that call
@@ -95,7 +95,7 @@ func (e *entry) addGrantLocked(now time.Time, req *request, parent *grant, token
 		origin:     req.origin,
 		majority:   req.majority,
 		state:      state,
-		tracker:    e.svc.NewTracker(about, now),
+		tracker:    e.svc.Notify.NewTracker(about, now),
 	}
 	e.grants.add(g)
 	e.svc.Drain.HoldBegan(g.forDrain())

@@ -107,7 +107,7 @@ func (h *Hold) InnerContext() context.Context {
 		g := h.grant
 		e := g.entry
 		h.ctx = lease.NewContext(h.parent, "Hold", e.name, owner.NewScope(g), h, h.checkEnded)
-		h.ctx.Hooked = len(e.svc.Instruments) > 0
+		h.ctx.Hooked = len(e.svc.Notify.Instruments) > 0
 		e.lock()
 		defer e.unlock()
 		g.cancel = h.ctx.End

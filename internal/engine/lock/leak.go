@@ -4,8 +4,8 @@ import (
 	"log/slog"
 	"runtime"
 
-	"github.com/holdfast-go/holdfast/internal/engine/core"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
+	"github.com/holdfast-go/holdfast/internal/engine/notify"
 )
 
 // leakCheck logs a hold that is garbage collected without Unlock. Such a hold is renewed until the client is
@@ -49,7 +49,7 @@ func (e *entry) armLeakCheckLocked(g *grant) {
 		return
 	}
 	// The cleanup must not capture g: that can lead through a context to the Hold, and keep it reachable.
-	leak := leakedHold{svc: e.svc, name: e.name, holderID: g.holderID, site: g.callSite, outer: g.outer()}
+	leak := leakedHold{notify: e.svc.Notify, name: e.name, holderID: g.holderID, site: g.callSite, outer: g.outer()}
 	g.leak.cleanup = runtime.AddCleanup(g.leak.unwatched, leakedHold.log, leak)
 	g.leak.unwatched = nil
 	e.unwatched--
@@ -57,7 +57,7 @@ func (e *entry) armLeakCheckLocked(g *grant) {
 
 // leakedHold describes a hold that has been garbage collected.
 type leakedHold struct {
-	svc            *core.Services
+	notify         *notify.Notifier
 	name, holderID string
 	site           hold.CallSite
 	outer          *grant // may be nil
@@ -78,10 +78,10 @@ func (l leakedHold) log() {
 		outer = outer.outer()
 	}
 	if outer != nil && !outer.ended.Load() {
-		l.svc.LogAboutHold(slog.LevelWarn, l.site, "holdfast: a hold was dropped without Unlock, so it may leak: ignore this if the lock's Unlock gets the context that acquired it",
+		l.notify.LogAboutHold(slog.LevelWarn, l.site, "holdfast: a hold was dropped without Unlock, so it may leak: ignore this if the lock's Unlock gets the context that acquired it",
 			"name", l.name, "owner", l.holderID)
 		return
 	}
-	l.svc.LogAboutHold(slog.LevelError, l.site, "holdfast: a hold was dropped without Unlock: it stays held until the client is closed",
+	l.notify.LogAboutHold(slog.LevelError, l.site, "holdfast: a hold was dropped without Unlock: it stays held until the client is closed",
 		"name", l.name, "owner", l.holderID)
 }

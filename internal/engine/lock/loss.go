@@ -112,10 +112,10 @@ func (g *grant) logLoss(why error) {
 	switch survives := g.majority.SurvivesLoss(); {
 	case errors.Is(why, errs.ErrClosed):
 	case survives:
-		svc.Log.Warn("holdfast: a member of a quorum was lost, but a majority is left", attrs...)
+		svc.Notify.Log.Warn("holdfast: a member of a quorum was lost, but a majority is left", attrs...)
 	case isExpiry(why) && !g.lease.isRenewed():
-		svc.LogExpiry(slog.LevelError, g.callSite, message, attrs...)
+		svc.Notify.LogExpiry(slog.LevelError, g.callSite, message, attrs...)
 	default:
-		svc.LogAboutHold(slog.LevelError, g.callSite, message, attrs...)
+		svc.Notify.LogAboutHold(slog.LevelError, g.callSite, message, attrs...)
 	}
 }

@@ -44,7 +44,7 @@ func (l *Lock) WarnOfUnlock(ctx context.Context, err error, asked hold.CallSite)
 		}
 	}
 	if !isNotHeld {
-		l.svc.WarnAboutCode(asked, "holdfast: Unlock got a context without a hold, so the lock may never have been acquired: "+
+		l.svc.Notify.WarnAboutCode(asked, "holdfast: Unlock got a context without a hold, so the lock may never have been acquired: "+
 			"client.Lock only names a lock; call its Do, or its Lock and the Unlock of the hold", "name", l.Name(), "asked", asked)
 	}
 }
@@ -82,7 +82,7 @@ func isSameOrInnerScope(scope, taken *owner.Scope) bool {
 // warnOverlooked logs message about g, unless g is nil.
 func (l *Lock) warnOverlooked(g *grant, asked hold.CallSite, message string) {
 	if g != nil {
-		l.svc.WarnAboutCode(asked, message, "name", l.Name(), "taken", g.callSite, "asked", asked)
+		l.svc.Notify.WarnAboutCode(asked, message, "name", l.Name(), "taken", g.callSite, "asked", asked)
 	}
 }
 

@@ -112,7 +112,7 @@ func (e *entry) completeOpLocked(op *pendingOp, err error) {
 		}
 	}
 	if op.kind == opRelease && errors.Is(err, errs.ErrDenied) {
-		e.afterUnlockLocked(func() { e.svc.WarnRefusedRelease(op.grant.callSite, e.name, err) })
+		e.afterUnlockLocked(func() { e.svc.Notify.WarnRefusedRelease(op.grant.callSite, e.name, err) })
 	}
 	if op.kind == opRollback && op.waiter != nil {
 		e.finishWaiterLocked(op.waiter, nil, op.errAfterRollback)

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/engine/core"
 	"github.com/holdfast-go/holdfast/internal/engine/drain"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
+	"github.com/holdfast-go/holdfast/internal/engine/notify"
 	"github.com/holdfast-go/holdfast/internal/engine/owner"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
@@ -33,7 +34,7 @@ type holdTree struct {
 }
 
 func newHoldTree(t *testing.T, text string) *holdTree {
-	e := &entry{table: &table{}, svc: &core.Services{Drain: drain.New(drain.Config{}), Watchdog: &watchdog.Watchdog{}}, active: &activity{}}
+	e := &entry{table: &table{}, svc: &core.Services{Notify: &notify.Notifier{}, Drain: drain.New(drain.Config{}), Watchdog: &watchdog.Watchdog{}}, active: &activity{}}
 	s := &holdTree{t: t, entry: e, holds: make(map[string]*grant)}
 	for event := range strings.SplitSeq(text, "; ") {
 		name, call, _ := strings.Cut(event, " ")

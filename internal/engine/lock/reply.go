@@ -28,7 +28,7 @@ func (e *entry) handleReplyLocked(now time.Time, c *command, reply script.Reply,
 		level := e.active.retry.onNoReply(now, reply)
 		cause := reply.Err
 		e.afterUnlockLocked(func() {
-			e.svc.Log.Log(context.Background(), level, "holdfast: no reply, retrying", "name", e.name, "cause", cause)
+			e.svc.Notify.Log.Log(context.Background(), level, "holdfast: no reply, retrying", "name", e.name, "cause", cause)
 		})
 	}
 	switch c.kind {

@@ -130,7 +130,7 @@ func (e *entry) onDequeueReplyLocked(c *command, reply script.Reply) {
 	}
 	if err := reply.Err; err != nil && !errors.Is(err, errs.ErrClosed) && !script.IsWrongType(err) {
 		e.afterUnlockLocked(func() {
-			e.svc.Log.Warn("holdfast: could not remove the ticket of a canceled waiter; it expires by itself", "name", e.name, "cause", err)
+			e.svc.Notify.Log.Warn("holdfast: could not remove the ticket of a canceled waiter; it expires by itself", "name", e.name, "cause", err)
 		})
 	}
 }

@@ -189,7 +189,7 @@ func (e *entry) releaseOrphansLocked() {
 	for _, release := range e.orphans {
 		e.svc.Tasks.Go(func() {
 			if reply := e.svc.Send(e.svc.Tasks.Context(), release); reply.Err != nil {
-				e.svc.Log.Warn("holdfast: could not undo a detach that got no reply; the lock is free when its lease expires", "name", e.name, "cause", reply.Err)
+				e.svc.Notify.Log.Warn("holdfast: could not undo a detach that got no reply; the lock is free when its lease expires", "name", e.name, "cause", reply.Err)
 			}
 		})
 	}

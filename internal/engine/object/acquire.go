@@ -117,7 +117,7 @@ func (o *Object) Undo(what string, op numbered.Operation, then func()) {
 		defer o.Svc.Drain.EndRequest()
 		o.logUndelivered(what, reply.Err)
 		if reply.Word == numbered.Unrecorded {
-			o.Svc.Log.Warn("holdfast: an unreplicated grant was not undone, because Redis has no record of it", "request", what, "name", o.name)
+			o.Svc.Notify.Log.Warn("holdfast: an unreplicated grant was not undone, because Redis has no record of it", "request", what, "name", o.name)
 		}
 		if onLateResult != nil {
 			onLateResult(reply)

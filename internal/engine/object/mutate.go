@@ -90,9 +90,9 @@ func (o *Object) warnIfRefused(onCancel numbered.OnCancel, reply numbered.Reply)
 	switch {
 	case onCancel != numbered.Deliver:
 	case script.IsWrongType(reply.Err), reply.Word == numbered.OtherType, reply.Word == numbered.OtherValue:
-		o.Svc.WarnRefusedRelease(0, o.name, errForeignKey)
+		o.Svc.Notify.WarnRefusedRelease(0, o.name, errForeignKey)
 	case errors.Is(reply.Err, errs.ErrDenied) && !script.Temporary(reply.Err):
-		o.Svc.WarnRefusedRelease(0, o.name, reply.Err)
+		o.Svc.Notify.WarnRefusedRelease(0, o.name, reply.Err)
 	default:
 		o.Svc.Drain.NoteReleaseError(reply.Err)
 	}
@@ -113,7 +113,7 @@ func (o *Object) Send(ctx context.Context, op string, call script.Call) (script.
 
 func (o *Object) logUndelivered(op string, err error) {
 	if err != nil {
-		o.Svc.Log.Error("holdfast: a release may not have reached Redis; permits, a count-down or a refund may be lost",
+		o.Svc.Notify.Log.Error("holdfast: a release may not have reached Redis; permits, a count-down or a refund may be lost",
 			"request", op, "name", o.name, "cause", err)
 	}
 }

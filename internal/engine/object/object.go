@@ -33,7 +33,7 @@ func Make(s *core.Services, name string) Object {
 	name = strings.Clone(name)
 	key, err := s.Key(name)
 	if err == nil {
-		s.Setup.CheckName(name, key)
+		s.Notify.Setup.CheckName(name, key)
 	}
 	return Object{Svc: s, name: name, key: key, err: err}
 }

@@ -83,7 +83,7 @@ func (e *ensurer[T]) attempt(ctx context.Context, loadFirst bool, seal func(), r
 	defer func() {
 		isAwaited := stop() && e.isLive(ctx)
 		if a.err != nil && !isAwaited && !errors.Is(a.err, context.Canceled) {
-			svc.Log.Warn("holdfast: Ensure failed after its caller had left", "name", e.lock.Name(), "cause", a.err)
+			svc.Notify.Log.Warn("holdfast: Ensure failed after its caller had left", "name", e.lock.Name(), "cause", a.err)
 		}
 		seal()
 		svc.ReleaseOrLog(context.WithoutCancel(ctx), h)

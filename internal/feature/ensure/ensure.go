@@ -98,7 +98,7 @@ func (e *ensurer[T]) await(ctx context.Context) (T, error) {
 		Reenters: e.lock.EnclosingID(owner.ScopeOf(withOwnOwner(ctx))),
 		Fail:     breakWait,
 	}
-	e.endHooks = e.lock.Object().Svc.BeginWait(hold.Subject{Name: e.lock.Name(), Kind: report.KindEnsure, Permits: 1, Reentry: caller.Reenters != 0, Context: ctx})
+	e.endHooks = e.lock.Object().Svc.Notify.BeginWait(hold.Subject{Name: e.lock.Name(), Kind: report.KindEnsure, Permits: 1, Reentry: caller.Reenters != 0, Context: ctx})
 	err := e.lock.Object().Await(waitCtx, "ensure", caller,
 		wait.Spec{Channel: e.lock.Channel(), Blocking: !e.options.WaitSet, Wait: e.options.Wait, Try: try})
 	if deadlock := context.Cause(waitCtx); err != nil && deadlock != nil && ctx.Err() == nil {

@@ -73,13 +73,13 @@ func Run(ctx context.Context, l *lock.Lock, job Job, site hold.CallSite) (result
 	case job.AtMost < 0, job.StartWithin < 0:
 		return obj.Invalid("run", "AtMost and StartWithin must not be negative; 0 means no limit")
 	}
-	obj.Svc.Setup.CheckUnitTo(job.Logger, "the AtMost of a job", job.AtMost)
-	obj.Svc.Setup.CheckUnitTo(job.Logger, "StartWithin", job.StartWithin)
-	job.Logger = cmp.Or(job.Logger, obj.Svc.Log).With("name", l.Name())
+	obj.Svc.Notify.Setup.CheckUnitTo(job.Logger, "the AtMost of a job", job.AtMost)
+	obj.Svc.Notify.Setup.CheckUnitTo(job.Logger, "StartWithin", job.StartWithin)
+	job.Logger = cmp.Or(job.Logger, obj.Svc.Notify.Log).With("name", l.Name())
 	p := &process{Job: job, svc: obj.Svc, lock: l, site: site, success: lastSuccess{changed: make(chan struct{}, 1)}}
-	if now := time.Now(); p.svc.WatchesJobs() {
+	if now := time.Now(); p.svc.Notify.WatchesJobs() {
 		p.latest.Store(&view{record: record{next: job.Next(now)}, at: now, readAt: now})
-		defer p.svc.BeginJob(hold.Subject{Name: l.Name(), Kind: "lock", Permits: 1, Election: true, Context: ctx}, p.status)()
+		defer p.svc.Notify.BeginJob(hold.Subject{Name: l.Name(), Kind: "lock", Permits: 1, Election: true, Context: ctx}, p.status)()
 	}
 	defer func() { p.logDroppedSuccess(result) }()
 	for hasWorked, failures := false, 0; ; {

@@ -40,7 +40,7 @@ func (p *process) status() Status {
 
 // monitor keeps the status current while the process waits for the lock or holds it, if a hook wants the status.
 func (p *process) monitor(ctx context.Context) (stop func()) {
-	if !p.svc.WatchesJobs() {
+	if !p.svc.Notify.WatchesJobs() {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(ctx)

@@ -27,7 +27,7 @@ func (p *process) takeOver(s *state) (hasFailed bool) {
 		r.deaths++
 		p.Logger.Warn("holdfast: a job is taken over, because its process has died or lost the lock",
 			"due", s.local(r.earliest), "holder", r.runner, "times", r.deaths)
-		defer p.svc.Flush(time.Now().Add(flushTime))
+		defer p.svc.Notify.Flush(time.Now().Add(flushTime))
 	}
 	if hasDied && r.keepsDying() {
 		p.fail(s, errDeaths)

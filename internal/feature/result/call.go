@@ -59,7 +59,7 @@ func Do(ctx context.Context, client interface{ shared() *Shared }, l *lock.Lock,
 	if value, found, err := loadInTime(ctx, l, options.Wait); found || err != nil {
 		if errors.Is(err, errs.ErrUnavailable) || errors.Is(err, errs.ErrDenied) || errors.Is(err, context.DeadlineExceeded) {
 			// The call won't reach its lock, which would report it. Otherwise no metric would show an outage.
-			l.Object().Svc.BeginWait(hold.Subject{Name: l.Name(), Kind: "lock", Permits: 1, Context: ctx})("", err)
+			l.Object().Svc.Notify.BeginWait(hold.Subject{Name: l.Name(), Kind: "lock", Permits: 1, Context: ctx})("", err)
 		}
 		return Outcome{Value: value, Replayed: found}, err
 	}

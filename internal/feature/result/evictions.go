@@ -67,7 +67,7 @@ func (e *evictions) read(lock *object.Object) *reading {
 		defer close(done)
 		info, err := readInfo(lock, needsRunID)
 		if status := e.record(r, now, info, err); status.MayEvict {
-			svc.Log.WarnContext(repeat.Once(""), "holdfast: Redis may evict idempotent results; once it has evicted any key, new work is refused",
+			svc.Notify.Log.WarnContext(repeat.Once(""), "holdfast: Redis may evict idempotent results; once it has evicted any key, new work is refused",
 				"policy", status.Policy, "advice", "set maxmemory-policy to noeviction, or use a dedicated Redis")
 		}
 	})

@@ -54,7 +54,7 @@ func (c *call) store(ctx context.Context, p *pending) (other *Outcome, err error
 		other, value = &Outcome{Value: []byte(stored), Replayed: true}, stored
 	}
 	if !p.maybeStored.Load() || isOther {
-		obj.Svc.Log.ErrorContext(repeat.Admitted(), "holdfast: an idempotent call has run twice; the other run's result is kept", "name", obj.Name())
+		obj.Svc.Notify.Log.ErrorContext(repeat.Admitted(), "holdfast: an idempotent call has run twice; the other run's result is kept", "name", obj.Name())
 	}
 	c.watches.Announce(obj, []byte(value))
 	return other, nil
@@ -127,6 +127,6 @@ func (c *call) logUnstored(first, last error) {
 	if isRefusal(first) {
 		mark = repeat.Usually()
 	}
-	c.lock.Object().Svc.Log.ErrorContext(mark, "holdfast: the result of an idempotent call may not be stored; a duplicate may run it again",
+	c.lock.Object().Svc.Notify.Log.ErrorContext(mark, "holdfast: the result of an idempotent call may not be stored; a duplicate may run it again",
 		"name", c.lock.Name(), "cause", last)
 }

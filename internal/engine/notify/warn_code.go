@@ -1,4 +1,4 @@
-package core
+package notify
 
 import (
 	"github.com/holdfast-go/holdfast/internal/base/errs"
@@ -8,9 +8,9 @@ import (
 
 // WarnAboutCode logs a warning about the user's call at site. Every call at that line may cause it, so its repetitions are
 // suppressed also with a logger. message must be constant.
-func (s *Services) WarnAboutCode(site hold.CallSite, message string, attrs ...any) {
-	if suppressed, isDue := s.Repeats.Admit(message, site.String(), repeat.UsualInterval); isDue {
-		s.Log.WarnContext(repeat.Admitted(), message, append(attrs, "suppressed", suppressed)...)
+func (n *Notifier) WarnAboutCode(site hold.CallSite, message string, attrs ...any) {
+	if suppressed, isDue := n.Repeats.Admit(message, site.String(), repeat.UsualInterval); isDue {
+		n.Log.WarnContext(repeat.Admitted(), message, append(attrs, "suppressed", suppressed)...)
 	}
 }
 
@@ -23,13 +23,13 @@ type StoredLimit struct {
 }
 
 // WarnStoredLimit logs that a stored limit differs from the caller's default.
-func (s *Services) WarnStoredLimit(l StoredLimit) {
-	s.WarnAboutCode(l.Site, "holdfast: a stored limit differs from the default in the code", "kind", l.Kind, "name", l.Name,
+func (n *Notifier) WarnStoredLimit(l StoredLimit) {
+	n.WarnAboutCode(l.Site, "holdfast: a stored limit differs from the default in the code", "kind", l.Kind, "name", l.Name,
 		"stored", l.Stored, "default", l.Default, "remedy", l.Remedy, "asked", l.Site)
 }
 
 // WarnUnset logs that a call waits for a semaphore that has no number of permits.
-func (s *Services) WarnUnset(name string, site hold.CallSite) {
-	s.WarnAboutCode(site, "holdfast: waiting for a semaphore without permits: "+errs.UnsetAdvice+"; ignore this if another call will add them",
+func (n *Notifier) WarnUnset(name string, site hold.CallSite) {
+	n.WarnAboutCode(site, "holdfast: waiting for a semaphore without permits: "+errs.UnsetAdvice+"; ignore this if another call will add them",
 		"name", name, "waits", site)
 }

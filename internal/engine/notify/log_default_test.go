@@ -1,4 +1,4 @@
-package core
+package notify
 
 import (
 	"log"
@@ -14,8 +14,7 @@ import (
 
 // It isn't parallel, because it replaces the default logger.
 func TestDefaultLogDoesNotGrowWithTheNumberOfNames(t *testing.T) {
-	s := &Services{}
-	s.QueueLogs()
+	s := New(Config{}, nil)
 	var shown strings.Builder
 	defer log.SetFlags(log.Flags())
 	defer log.SetOutput(log.Writer())

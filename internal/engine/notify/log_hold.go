@@ -1,4 +1,4 @@
-package core
+package notify
 
 import (
 	"log/slog"
@@ -10,8 +10,8 @@ import (
 
 // LogAboutHold logs the loss or leak of a hold or permit that was acquired at site. A logger gets every such record. message
 // must be constant.
-func (s *Services) LogAboutHold(level slog.Level, site hold.CallSite, message string, attrs ...any) {
-	s.Log.Log(repeat.AtLine(site.String()), level, message, append(attrs, "taken", site)...)
+func (n *Notifier) LogAboutHold(level slog.Level, site hold.CallSite, message string, attrs ...any) {
+	n.Log.Log(repeat.AtLine(site.String()), level, message, append(attrs, "taken", site)...)
 }
 
 // The kinds under which Repeats counts expiries, whatever their messages.
@@ -22,22 +22,22 @@ const (
 
 // LogExpiry is LogAboutHold for the expiry of a fixed lease. That may be a cooldown, so a client without a logger shows it
 // only once for each line, and it hides no other loss.
-func (s *Services) LogExpiry(level slog.Level, site hold.CallSite, message string, attrs ...any) {
-	if !s.HasLogger() {
-		if _, isDue := s.Repeats.Admit(expiryKind, site.String(), repeat.Forever); !isDue {
+func (n *Notifier) LogExpiry(level slog.Level, site hold.CallSite, message string, attrs ...any) {
+	if !n.HasLogger() {
+		if _, isDue := n.Repeats.Admit(expiryKind, site.String(), repeat.Forever); !isDue {
 			return
 		}
 	}
-	s.Log.Log(repeat.Admitted(), level, message, append(attrs, "taken", site)...)
+	n.Log.Log(repeat.Admitted(), level, message, append(attrs, "taken", site)...)
 }
 
 // MayQueryForExpiry reports whether an expiry is worth a command that decides whether to call LogExpiry. Without a logger,
 // that is true once a minute for each line, and only until an expiry of that line has been shown.
-func (s *Services) MayQueryForExpiry(site hold.CallSite) bool {
-	if s.HasLogger() {
-		return s.Log.Handler() != slog.DiscardHandler
+func (n *Notifier) MayQueryForExpiry(site hold.CallSite) bool {
+	if n.HasLogger() {
+		return n.Log.Handler() != slog.DiscardHandler
 	}
 	line := site.String()
-	_, isDue := s.Repeats.Admit(expiryQueryKind, line, time.Minute)
-	return isDue && s.Repeats.IsDue(expiryKind, line)
+	_, isDue := n.Repeats.Admit(expiryQueryKind, line, time.Minute)
+	return isDue && n.Repeats.IsDue(expiryKind, line)
 }

@@ -1,4 +1,4 @@
-package core
+package notify
 
 import (
 	"log/slog"
@@ -16,7 +16,7 @@ import (
 func TestStoredLimitIsLoggedOnceAnHourPerLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
-		s := &Services{Log: slog.New(slog.NewTextHandler(&log, nil))}
+		s := &Notifier{Log: slog.New(slog.NewTextHandler(&log, nil))}
 		for i := range 1000 {
 			s.WarnStoredLimit(StoredLimit{Kind: "limiter", Name: strconv.Itoa(i)})
 		}

@@ -1,4 +1,4 @@
-package core
+package notify
 
 import (
 	"context"
@@ -20,9 +20,9 @@ func newDefaultHandler(repeats *repeat.Limit, queue *logQueue) defaultHandler {
 	return defaultHandler{repeats: repeats, queue: queue, derive: func(h slog.Handler) slog.Handler { return h }}
 }
 
-// HasLogger reports whether the user has given the client a logger. Call it after QueueLogs.
-func (s *Services) HasLogger() bool {
-	_, isDefault := s.Log.Handler().(defaultHandler)
+// HasLogger reports whether the user has given the client a logger.
+func (n *Notifier) HasLogger() bool {
+	_, isDefault := n.Log.Handler().(defaultHandler)
 	return !isDefault
 }
 

@@ -1,4 +1,4 @@
-package core
+package notify
 
 import (
 	"context"
@@ -11,22 +11,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/base/task"
 )
 
-// QueueLogs makes Log hand its records to a goroutine that calls the user's handler. A handler that blocks
-// then can't delay a renewal, a release or the end of a hold. Call it before Log is used or copied. If Log is nil,
-// it gets the defaultHandler.
-func (s *Services) QueueLogs() {
-	if s.Log == nil {
-		s.Log = slog.New(newDefaultHandler(&s.Repeats, &s.logs))
-	} else if h := s.Log.Handler(); h != slog.DiscardHandler {
-		s.Log = slog.New(queuedHandler{next: h, logQueue: &s.logs})
-	}
-	s.Setup = Setup{log: s.Log, repeats: &s.Repeats}
-}
-
 // Flush blocks until the queued events and log records are delivered, or until the deadline.
-func (s *Services) Flush(deadline time.Time) {
-	s.events.Flush(time.Until(deadline)) // first: an observer that panics is logged
-	s.logs.records.Flush(time.Until(deadline))
+func (n *Notifier) Flush(deadline time.Time) {
+	n.events.Flush(time.Until(deadline)) // first: an observer that panics is logged
+	n.logs.records.Flush(time.Until(deadline))
 }
 
 // logQueue holds the records that the user's handler hasn't seen yet.

@@ -1,4 +1,4 @@
-package core
+package notify
 
 import (
 	"log/slog"
@@ -25,8 +25,7 @@ func (w *gatedWriter) Write(p []byte) (int, error) {
 
 func TestRecordsBeyondTheBacklogAreDroppedAndCounted(t *testing.T) {
 	w := &gatedWriter{entered: make(chan struct{}), gate: make(chan struct{})}
-	s := &Services{Log: slog.New(slog.NewTextHandler(w, nil))}
-	s.QueueLogs()
+	s := New(Config{Log: slog.New(slog.NewTextHandler(w, nil))}, nil)
 	s.Log.With("name", "a").Warn("first")
 	<-w.entered
 	for range 1<<16 + 3 {

@@ -1,4 +1,4 @@
-package core
+package notify
 
 import (
 	"context"
@@ -19,74 +19,65 @@ type Instrumentation struct {
 }
 
 // guard calls f, which runs a hook of the user's. A panic would otherwise end a process that holds locks.
-func (s *Services) guard(about hold.Event, f func()) {
+func (n *Notifier) guard(about hold.Event, f func()) {
 	defer func() {
 		if p := recover(); p != nil {
-			s.Log.Error("holdfast: the observer panicked", "event", about, "panic", p, "stack", string(debug.Stack()))
+			n.Log.Error("holdfast: the observer panicked", "event", about, "panic", p, "stack", string(debug.Stack()))
 		}
 	}()
 	f()
 }
 
-// CombineObservers returns an observer that calls each of the given ones, even if another panics.
-func (s *Services) CombineObservers(all []func(hold.Event)) func(hold.Event) {
-	return func(e hold.Event) {
-		for _, observe := range all {
-			s.guard(e, func() { observe(e) })
-		}
-	}
-}
-
 // WatchesWaits reports whether there is a Wait hook.
-func (s *Services) WatchesWaits() bool {
-	return slices.ContainsFunc(s.Instruments, func(in Instrumentation) bool { return in.Wait != nil })
+func (n *Notifier) WatchesWaits() bool {
+	return slices.ContainsFunc(n.Instruments, func(in Instrumentation) bool { return in.Wait != nil })
 }
 
 // BeginWait calls the Wait hooks, and returns a function that ends them. BeginAcquire does that too, so this is only for
 // a call that consists of inner attempts and has no events of its own.
-func (s *Services) BeginWait(about hold.Subject) (end func(blocker string, err error)) {
+func (n *Notifier) BeginWait(about hold.Subject) (end func(blocker string, err error)) {
 	var ends []func(string, error)
-	for _, in := range s.Instruments {
+	for _, in := range n.Instruments {
 		if in.Wait != nil {
-			s.guard(about, func() { ends = append(ends, in.Wait(about)) })
+			n.guard(about, func() { ends = append(ends, in.Wait(about)) })
 		}
 	}
 	return func(blocker string, err error) {
 		for _, end := range ends {
 			if end != nil {
-				s.guard(about, func() { end(blocker, err) })
+				n.guard(about, func() { end(blocker, err) })
 			}
 		}
 	}
 }
 
 // WatchesJobs reports whether there is a Job hook.
-func (s *Services) WatchesJobs() bool {
-	return slices.ContainsFunc(s.Instruments, func(in Instrumentation) bool { return in.Job != nil })
+func (n *Notifier) WatchesJobs() bool {
+	return slices.ContainsFunc(n.Instruments, func(in Instrumentation) bool { return in.Job != nil })
 }
 
 // BeginJob calls the Job hooks, and returns a function that ends them.
-func (s *Services) BeginJob(about hold.Subject, status func() hold.JobStatus) (end func()) {
+func (n *Notifier) BeginJob(about hold.Subject, status func() hold.JobStatus) (end func()) {
 	var ends []func()
-	for _, in := range s.Instruments {
+	for _, in := range n.Instruments {
 		if in.Job != nil {
-			s.guard(about, func() { ends = append(ends, in.Job(about, status)) })
+			n.guard(about, func() { ends = append(ends, in.Job(about, status)) })
 		}
 	}
 	return func() {
 		for _, end := range ends {
 			if end != nil {
-				s.guard(about, end)
+				n.guard(about, end)
 			}
 		}
 	}
 }
 
 // EmitHeldBack queues a call of the HeldBack hooks, or drops it if the observer is far behind.
-func (s *Services) EmitHeldBack(calls int) {
-	for _, in := range s.Instruments {
+func (n *Notifier) EmitHeldBack(calls int) {
+	for _, in := range n.Instruments {
 		if in.HeldBack != nil {
-			s.events.TryAdd(func() { s.guard(hold.Subject{}, func() { in.HeldBack(calls) }) })
+			n.events.TryAdd(func() { n.guard(hold.Subject{}, func() { in.HeldBack(calls) }) })
 		}
 	}
 }
@@ -97,12 +88,12 @@ func (t *Tracker) Enter(ctx context.Context) context.Context {
 	if t == nil {
 		return ctx
 	}
-	for _, in := range t.svc.Instruments {
+	for _, in := range t.notifier.Instruments {
 		if in.Hold == nil {
 			continue
 		}
 		about := t.subject(ctx)
-		t.svc.guard(about, func() {
+		t.notifier.guard(about, func() {
 			inner, end := in.Hold(about)
 			if inner != nil {
 				ctx = inner

@@ -1,4 +1,4 @@
-package core
+package notify
 
 import (
 	"fmt"
@@ -14,7 +14,7 @@ import (
 // A hold may be lost before its caller's goroutine has emitted Acquired.
 func TestAcquiredIsEmittedBeforeTheEndEvent(t *testing.T) {
 	var events []string
-	s := &Services{Observe: func(e hold.Event) { events = append(events, fmt.Sprintf("%T", e)) }}
+	s := &Notifier{Observe: func(e hold.Event) { events = append(events, fmt.Sprintf("%T", e)) }}
 	newTracker := func() *Tracker { return s.NewTracker(hold.Subject{}, time.Now()) }
 	ctx, early, late, refused := t.Context(), newTracker(), newTracker(), newTracker()
 	early.Lost(errs.ErrLost)
