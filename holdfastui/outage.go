@@ -23,7 +23,7 @@ func (h *handler) discardSearches() {
 
 // discardAfterRestart calls discardSearches if the client has found a restart since the last call. A quick restart fails no update.
 func (h *handler) discardAfterRestart() {
-	if n := core.ServicesOf(h.client).Restarts(); h.restarts.Swap(n) != n {
+	if n := core.ServicesOf(h.client).Renewer.Restarts(); h.restarts.Swap(n) != n {
 		h.discardSearches()
 	}
 }

@@ -166,7 +166,7 @@ func (e *Expirable) extend(ctx context.Context, i id, d time.Duration) error {
 		g.end(g.lossError("was missing when it was extended"))
 		return g.err()
 	case g != nil && g.lease.Extend(reply.SentAt, d):
-		e.svc.Watchdog.Reschedule(&g.lease)
+		e.svc.Renewer.Watchdog.Reschedule(&g.lease)
 	}
 	return nil
 }

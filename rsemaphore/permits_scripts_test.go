@@ -201,7 +201,7 @@ func TestRenewTouchesOnlyLivePermits(t *testing.T) {
 	require.ErrorContains(t, b.rdb.Incr(ctx, "other").Err(), "OOM")
 	hex := func(c byte) string { return id(letter(c)).String() }
 	for range 2 {
-		call := renewal.Call([]string{key, key, key, key, key, list}, []string{hex('a'), hex('b'), hex('c'), hex('n'), hex('x'), hex('a')}, 30*time.Minute)
+		call := permitRenewal.Call([]string{key, key, key, key, key, list}, []string{hex('a'), hex('b'), hex('c'), hex('n'), hex('x'), hex('a')}, 30*time.Minute)
 		r := runner.New(b.rdb).Once(ctx, call)
 		require.NoError(t, r.Err)
 		require.Equal(t, []any{int64(1), int64(1), int64(0), int64(1), int64(0), int64(0)}, r.Val)

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
@@ -18,10 +17,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/engine/drain"
 	"github.com/holdfast-go/holdfast/internal/engine/notify"
 	"github.com/holdfast-go/holdfast/internal/engine/numbered"
+	"github.com/holdfast-go/holdfast/internal/engine/renewal"
 	"github.com/holdfast-go/holdfast/internal/engine/report"
 	"github.com/holdfast-go/holdfast/internal/engine/sched"
 	"github.com/holdfast-go/holdfast/internal/engine/wait"
-	"github.com/holdfast-go/holdfast/watchdog"
 )
 
 // Services is the configuration and the dependencies that all primitives of one client share.
@@ -29,14 +28,12 @@ type Services struct {
 	ClientID string
 	Notify   *notify.Notifier
 	Runner   *script.Runner
+	Renewer  *renewal.Renewer
 	Tasks    *task.Group
 	Waits    *wait.Loop
 	Drain    *drain.State
 	// Scheduler has what the tickets of this client share.
 	Scheduler *sched.Scheduler
-	Watchdog  *watchdog.Watchdog
-	// Checks runs the checks of fixed leases. See Check.
-	Checks *watchdog.Watchdog
 	// Numbered sends the operations that must run at most once.
 	Numbered *numbered.Client
 	// Lease is the lease of auto-renewed holds.
@@ -59,9 +56,6 @@ type Services struct {
 
 	handles sync.Map // handle being resumed -> channel that is closed afterwards
 
-	restarts restartWatch
-
-	lastOverdueCheck atomic.Pointer[time.Time] // see StartCheck
 }
 
 // Key returns the Redis key of a name, or ErrInvalid if the name or the mapped key is invalid.

@@ -1,7 +1,7 @@
 package core
 
 // StateOf returns the client's one value of type T. The first call creates it with create. The value takes part in Shutdown if it is
-// a drain.Registry, in the checks after a restart if it is a HoldSource, and in reports if it is a report.Source.
+// a drain.Registry, in the checks after a restart if it is a renewal.HoldSource, and in reports if it is a report.Source.
 func StateOf[T any](s *Services, create func() *T) *T {
 	state, ok := s.states.Load((*T)(nil))
 	if !ok {

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/task"
-	"github.com/holdfast-go/holdfast/internal/engine/core"
+	"github.com/holdfast-go/holdfast/internal/engine/renewal"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
@@ -15,7 +15,7 @@ import (
 
 // claimCheck is the check of a claim.
 type claimCheck struct {
-	core.Check
+	renewal.Check
 	entry    *entry
 	wantedAt time.Time // it goes on until an attempt that was sent since then is answered
 }
@@ -32,7 +32,7 @@ func (e *entry) requestCheckLocked(now time.Time) {
 		c.Lease = watchdog.Lease{Name: e.name, Key: e.id.key, Field: e.claim.holderID, Renew: e.claim.kind.Renewal, Holder: c}
 		fixed.check = c
 		grantedAt, _ := fixed.soonest.leases[0].Present()
-		e.svc.StartCheck(&c.Check, task.Later(grantedAt, fixed.checkedAt))
+		e.svc.Renewer.StartCheck(&c.Check, task.Later(grantedAt, fixed.checkedAt))
 	}
 	fixed.check.wantedAt = now
 }
@@ -54,11 +54,11 @@ func (e *entry) stopCheckIfUnusedLocked() {
 }
 
 func (e *entry) stopCheckLocked() {
-	e.svc.StopCheck(&e.leases.fixed.check.Check)
+	e.svc.Renewer.StopCheck(&e.leases.fixed.check.Check)
 	e.leases.fixed.check = nil
 }
 
-// Confirmed implements core.Checked. It ends the checks unless something needs another.
+// Confirmed implements renewal.Checked. It ends the checks unless something needs another.
 func (c *claimCheck) Confirmed(askedAt time.Time) {
 	e := c.entry
 	e.lock()

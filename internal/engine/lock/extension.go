@@ -35,6 +35,6 @@ func (e *entry) trimSharedLeaseLocked(now time.Time) {
 	}
 	if l.marginEnd().Sub(now) > needed {
 		l.Shorten(now, needed)
-		e.svc.Watchdog.Reschedule(&l.Lease)
+		e.svc.Renewer.Watchdog.Reschedule(&l.Lease)
 	}
 }

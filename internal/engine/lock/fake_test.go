@@ -24,6 +24,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lease"
 	"github.com/holdfast-go/holdfast/internal/engine/notify"
+	"github.com/holdfast-go/holdfast/internal/engine/renewal"
 	"github.com/holdfast-go/holdfast/internal/engine/sched"
 	"github.com/holdfast-go/holdfast/internal/engine/wait"
 	"github.com/holdfast-go/holdfast/watchdog"
@@ -74,13 +75,14 @@ func runInBubble(t *testing.T, test func(t *testing.T, s *fakeRedis)) {
 				Drain:          state,
 			},
 			Drain:          state,
-			Watchdog:       watchdog.New(watchdog.Config{Lease: 30 * time.Second, Batch: 100, Renew: renewNone, Tasks: tasks}),
-			Checks:         watchdog.New(watchdog.Config{Lease: 30 * time.Second, Batch: 100, Renew: renewNone, Tasks: tasks}),
 			Lease:          30 * time.Second,
 			CommandTimeout: 3 * time.Second,
 			MapName:        func(name string) string { return name },
 			Notify:         notify.New(notify.Config{Log: log}, tasks),
 		}
+		s.Renewer = renewal.New(renewal.Config{Runner: s.Runner, Tasks: tasks, Lease: s.Lease})
+		unanswered := watchdog.Config{Renew: renewNone, Tasks: tasks}
+		s.Renewer.Watchdog, s.Renewer.Checks = watchdog.New(unanswered), watchdog.New(unanswered)
 		s.Scheduler = &sched.Scheduler{
 			ClientID:          s.ClientID,
 			Poll:              s.Waits.Poll,

@@ -138,7 +138,7 @@ func (e *entry) attachLeaseLocked(g *grant, req *request, sentAt time.Time, res 
 	if req.keyTTL()-res.ttl > deadlineSlack/2 { // the command was slow, or the clock estimate was behind
 		e.addOpLocked(newTopUpOp(g, req.lease))
 	}
-	e.svc.Keep(&g.lease.Lease)
+	e.svc.Renewer.Keep(&g.lease.Lease)
 	e.stopLeaseIfUnusedLocked(borrowed)
 }
 
@@ -170,7 +170,7 @@ func (e *entry) stopLeaseIfUnusedLocked(l *heldLease) {
 	e.leases.remove(l)
 	e.claim.leaseStopped(l)
 	l.Close()
-	e.svc.Watchdog.Stop(&l.Lease)
+	e.svc.Renewer.Watchdog.Stop(&l.Lease)
 	e.stopCheckIfUnusedLocked()
 }
 

@@ -23,7 +23,7 @@ func (e *entry) stopLeakCheckLocked(g *grant) {
 	g.leak.cleanup.Stop()
 }
 
-// ArmLeakCheck starts the leak check of all grants. Services.Renew calls it.
+// ArmLeakCheck starts the leak check of all grants. Each renewal calls it.
 func (l *heldLease) ArmLeakCheck() {
 	e := l.entry
 	if !e.mu.TryLock() { // a renewal never waits for this; the next one tries again

@@ -229,7 +229,7 @@ func (e *entry) onUpdatedLocked(now time.Time, c *command, sentAt time.Time, res
 		case op.lease > 0:
 			e.leases.extend(op.grant.lease, sentAt, min(res.ttl, op.lease))
 			e.noteExtensionLocked(op.grant, sentAt.Add(op.lease))
-			e.svc.Watchdog.Reschedule(&op.grant.lease.Lease)
+			e.svc.Renewer.Watchdog.Reschedule(&op.grant.lease.Lease)
 		}
 		e.completeOpLocked(op, nil)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/notify"
 	"github.com/holdfast-go/holdfast/internal/engine/owner"
+	"github.com/holdfast-go/holdfast/internal/engine/renewal"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
@@ -34,7 +35,7 @@ type holdTree struct {
 }
 
 func newHoldTree(t *testing.T, text string) *holdTree {
-	e := &entry{table: &table{}, svc: &core.Services{Notify: &notify.Notifier{}, Drain: drain.New(drain.Config{}), Watchdog: &watchdog.Watchdog{}}, active: &activity{}}
+	e := &entry{table: &table{}, svc: &core.Services{Notify: &notify.Notifier{}, Drain: drain.New(drain.Config{}), Renewer: &renewal.Renewer{Watchdog: &watchdog.Watchdog{}}}, active: &activity{}}
 	s := &holdTree{t: t, entry: e, holds: make(map[string]*grant)}
 	for event := range strings.SplitSeq(text, "; ") {
 		name, call, _ := strings.Cut(event, " ")

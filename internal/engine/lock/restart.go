@@ -4,11 +4,11 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/task"
-	"github.com/holdfast-go/holdfast/internal/engine/core"
+	"github.com/holdfast-go/holdfast/internal/engine/renewal"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// HeldKeys implements core.HoldSource.
+// HeldKeys implements renewal.HoldSource.
 func (t *table) HeldKeys() (keys []string) {
 	for _, e := range t.snapshot() {
 		e.lock()
@@ -20,8 +20,8 @@ func (t *table) HeldKeys() (keys []string) {
 	return keys
 }
 
-// Held implements core.HoldSource. All grants of an entry share its holder ID, so one recheck covers them.
-func (t *table) Held(matches func(key string) bool) (held []core.Held) {
+// Held implements renewal.HoldSource. All grants of an entry share its holder ID, so one recheck covers them.
+func (t *table) Held(matches func(key string) bool) (held []renewal.Held) {
 	for _, e := range t.snapshot() {
 		if !matches(e.id.key) {
 			continue
@@ -35,10 +35,10 @@ func (t *table) Held(matches func(key string) bool) (held []core.Held) {
 	return held
 }
 
-func (e *entry) heldLocked() core.Held {
+func (e *entry) heldLocked() renewal.Held {
 	c := &claimRecheck{entry: e}
 	c.Lease = watchdog.Lease{Name: e.name, Key: e.id.key, Field: e.claim.holderID, Renew: e.claim.kind.Renewal, Holder: c}
-	h := core.Held{Lease: &c.Lease}
+	h := renewal.Held{Lease: &c.Lease}
 	for g := range e.grants.backward() {
 		h.Until = task.Later(h.Until, g.lease.marginEnd())
 	}

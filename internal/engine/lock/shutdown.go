@@ -9,13 +9,13 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/internal/base/task"
-	"github.com/holdfast-go/holdfast/internal/engine/core"
 	"github.com/holdfast-go/holdfast/internal/engine/drain"
+	"github.com/holdfast-go/holdfast/internal/engine/renewal"
 )
 
 var (
-	_ drain.Registry  = (*table)(nil)
-	_ core.HoldSource = (*table)(nil)
+	_ drain.Registry     = (*table)(nil)
+	_ renewal.HoldSource = (*table)(nil)
 )
 
 func (g *grant) forDrain() drain.Hold {

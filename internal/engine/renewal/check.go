@@ -1,4 +1,4 @@
-package core
+package renewal
 
 import (
 	"context"
@@ -44,8 +44,8 @@ const gatherShare = 64
 
 // StartCheck starts c, whose first attempt is due a period after confirmedAt. If that has passed, it is sent at once. But if
 // another such check has just begun, it waits a moment, so that a stream of them shares scripts.
-func (s *Services) StartCheck(c *Check, confirmedAt time.Time) {
-	now, period := time.Now(), s.Lease/3
+func (s *Renewer) StartCheck(c *Check, confirmedAt time.Time) {
+	now, period := time.Now(), s.cfg.Lease/3
 	if gather := period / gatherShare; now.Sub(confirmedAt) > period-gather {
 		if last := s.lastOverdueCheck.Swap(new(now)); last != nil && now.Sub(*last) < gather {
 			confirmedAt = now.Add(gather - period)
@@ -56,13 +56,13 @@ func (s *Services) StartCheck(c *Check, confirmedAt time.Time) {
 }
 
 // StopCheck ends c. The reply to an attempt in flight is ignored.
-func (s *Services) StopCheck(c *Check) {
+func (s *Renewer) StopCheck(c *Check) {
 	c.Close()
 	s.Checks.Stop(&c.Lease)
 }
 
-// RunChecks is Renew for the watchdog of checks.
-func (s *Services) RunChecks(ctx context.Context, standIns []*watchdog.Lease) []watchdog.Result {
+// runChecks is renewLeases for the watchdog of checks.
+func (s *Renewer) runChecks(ctx context.Context, standIns []*watchdog.Lease) []watchdog.Result {
 	results := s.renewFor(ctx, standIns, round{purpose: checking, durationOf: func(int) time.Duration { return lease.CheckOnly }})
 	for i, l := range standIns {
 		r, holder := &results[i], l.Holder.(Checked)

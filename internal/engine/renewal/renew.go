@@ -1,4 +1,4 @@
-package core
+package renewal
 
 import (
 	"context"
@@ -16,14 +16,14 @@ import (
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// Renew renews leases that share one lease.Renewal. It uses one script call on a single server, and one
+// renewLeases renews leases that share one lease.Renewal. It uses one script call on a single server, and one
 // pipelined call per slot on a cluster. If a call is rejected as a whole, its leases are retried one by one, so
 // that one bad key (an ACL, a migrating slot) doesn't make the others fail. A key that is missing from a call of
 // several is also retried alone, because a sharding proxy sends the whole call to the server of its first key.
 //
-// Renew also arms the leak check of each holder that has one.
-func (s *Services) Renew(ctx context.Context, leases []*watchdog.Lease) []watchdog.Result {
-	return s.renewFor(ctx, leases, round{purpose: renewing, durationOf: func(int) time.Duration { return s.Lease }})
+// It also arms the leak check of each holder that has one.
+func (s *Renewer) renewLeases(ctx context.Context, leases []*watchdog.Lease) []watchdog.Result {
+	return s.renewFor(ctx, leases, round{purpose: renewing, durationOf: func(int) time.Duration { return s.cfg.Lease }})
 }
 
 // purpose is why leases are sent to their Renewal.
@@ -42,8 +42,8 @@ type round struct {
 	durationOf func(index int) time.Duration
 }
 
-// renewFor is Renew for any round.
-func (s *Services) renewFor(ctx context.Context, leases []*watchdog.Lease, r round) []watchdog.Result {
+// renewFor is renewLeases for any round.
+func (s *Renewer) renewFor(ctx context.Context, leases []*watchdog.Lease, r round) []watchdog.Result {
 	type callKey struct {
 		slot     int
 		duration time.Duration
@@ -54,7 +54,7 @@ func (s *Services) renewFor(ctx context.Context, leases []*watchdog.Lease, r rou
 			holder.ArmLeakCheck()
 		}
 		key := callKey{duration: r.durationOf(i)}
-		if s.Runner.IsCluster {
+		if s.cfg.Runner.IsCluster {
 			key.slot = keys.Slot(l.Key)
 		}
 		byCall[key] = append(byCall[key], i)
@@ -68,7 +68,7 @@ func (s *Services) renewFor(ctx context.Context, leases []*watchdog.Lease, r rou
 
 // renew sends one call per group of indexes and fills in results. It returns the leases to retry alone, because
 // another key of their group may have caused the failure, or sent the call to the wrong server.
-func (s *Services) renew(
+func (s *Renewer) renew(
 	ctx context.Context, leases []*watchdog.Lease, r round, groups [][]int, results []watchdog.Result,
 ) (retryAlone [][]int) {
 	calls := make([]script.Call, len(groups))
@@ -109,25 +109,25 @@ func (s *Services) renew(
 
 // sendRenewals makes one attempt of each call. Renewals go ahead of other commands. Checks wait in the ordinary queue, because
 // a late check costs no hold, and many of them would leave no connection for calls.
-func (s *Services) sendRenewals(ctx context.Context, calls []script.Call, leases []*watchdog.Lease, p purpose) []script.Reply {
+func (s *Renewer) sendRenewals(ctx context.Context, calls []script.Call, leases []*watchdog.Lease, p purpose) []script.Reply {
 	switch p {
 	case renewing:
-		return s.Runner.Batch(ctx, calls, s.renewalTimeout(leases))
+		return s.cfg.Runner.Batch(ctx, calls, s.renewalTimeout(leases))
 	case rechecking: // a dead connection must not use up the pause
-		return s.Runner.Batch(ctx, calls, timeouts.Connect)
+		return s.cfg.Runner.Batch(ctx, calls, timeouts.Connect)
 	case checking:
 	}
 	replies := make([]script.Reply, len(calls))
 	task.Each(len(calls), len(calls), func(i int) error {
-		replies[i] = s.Runner.Once(ctx, calls[i])
+		replies[i] = s.cfg.Runner.Once(ctx, calls[i])
 		return nil
 	})
 	return replies
 }
 
 // renewalTimeout returns the timeout for the shortest of the leases.
-func (s *Services) renewalTimeout(leases []*watchdog.Lease) time.Duration {
-	left, now := s.Lease, time.Now()
+func (s *Renewer) renewalTimeout(leases []*watchdog.Lease) time.Duration {
+	left, now := s.cfg.Lease, time.Now()
 	for _, l := range leases {
 		left = min(left, l.Left(now))
 	}
@@ -137,6 +137,6 @@ func (s *Services) renewalTimeout(leases []*watchdog.Lease) time.Duration {
 // mayBeBehindShardingProxy reports whether the keys of one renewal may be on different servers. On a cluster they
 // share a slot. Waiting for replicas rules such a proxy out, because WAIT has no key to route by. That matters after a
 // failover: each confirmation would wait for replicas, and delay the report of the loss.
-func (s *Services) mayBeBehindShardingProxy(key string) bool {
-	return !s.Runner.IsCluster && s.Runner.Server(key).Need() == 0
+func (s *Renewer) mayBeBehindShardingProxy(key string) bool {
+	return !s.cfg.Runner.IsCluster && s.cfg.Runner.Server(key).Need() == 0
 }

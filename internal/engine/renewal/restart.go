@@ -1,4 +1,4 @@
-package core
+package renewal
 
 import (
 	"context"
@@ -49,41 +49,41 @@ type restartWatch struct {
 }
 
 // Keep is Watchdog.Keep. For as long as any lease is kept, the client asks its servers whether they have restarted.
-func (s *Services) Keep(l *watchdog.Lease) {
+func (s *Renewer) Keep(l *watchdog.Lease) {
 	s.Watchdog.Keep(l)
 	s.scheduleQuestions()
 }
 
 // scheduleQuestions sets the timer of the next questions, unless it is set. No goroutine runs until then.
-func (s *Services) scheduleQuestions() {
+func (s *Renewer) scheduleQuestions() {
 	if !s.restarts.isAsking.Load() && s.restarts.isAsking.CompareAndSwap(false, true) {
-		time.AfterFunc(restarts.AskInterval, func() { s.Tasks.Do(s.askServers) })
+		time.AfterFunc(restarts.AskInterval, func() { s.cfg.Tasks.Do(s.askServers) })
 	}
 }
 
-func (s *Services) askServers() {
+func (s *Renewer) askServers() {
 	s.restarts.isAsking.Store(false) // first, so that a lease that is kept meanwhile sets the timer
 	if s.Watchdog.Len() == 0 {
 		return
 	}
 	s.scheduleQuestions()
 	for _, key := range s.keyOfEachServer() {
-		s.Runner.AskAboutRestart(key)
+		s.cfg.Runner.AskAboutRestart(key)
 	}
 }
 
 // keyOfEachServer returns one key for each server on which the client holds something. On a cluster that follows the slot map.
-func (s *Services) keyOfEachServer() (chosen []string) {
-	if !s.Runner.IsCluster {
+func (s *Renewer) keyOfEachServer() (chosen []string) {
+	if !s.cfg.Runner.IsCluster {
 		return []string{""}
 	}
 	var hasSlot [keys.Slots]bool
 	hasServer := make(map[script.Server]bool)
-	for _, source := range StatesOf[HoldSource](s) {
+	for _, source := range s.cfg.Sources() {
 		for _, key := range source.HeldKeys() {
 			if slot := keys.Slot(key); !hasSlot[slot] {
 				hasSlot[slot] = true
-				if server := s.Runner.Server(key); !hasServer[server] {
+				if server := s.cfg.Runner.Server(key); !hasServer[server] {
 					hasServer[server], chosen = true, append(chosen, key)
 				}
 			}
@@ -93,10 +93,10 @@ func (s *Services) keyOfEachServer() (chosen []string) {
 }
 
 // Restarts returns how often the client has found that another process has become one of its servers.
-func (s *Services) Restarts() uint64 { return s.restarts.count.Load() }
+func (s *Renewer) Restarts() uint64 { return s.restarts.count.Load() }
 
 // Recheck checks all holds on a server in the background, because another process has become that server.
-func (s *Services) Recheck(server script.Server) {
+func (s *Renewer) Recheck(server script.Server) {
 	w := &s.restarts
 	w.count.Add(1)
 	w.mu.Lock()
@@ -107,9 +107,9 @@ func (s *Services) Recheck(server script.Server) {
 	if w.rechecks == nil {
 		w.rechecks = make(map[script.Server]context.CancelFunc)
 	}
-	ctx, cancel := context.WithCancel(s.Tasks.Context())
+	ctx, cancel := context.WithCancel(s.cfg.Tasks.Context())
 	w.rechecks[server] = cancel
-	s.Tasks.Go(func() {
+	s.cfg.Tasks.Go(func() {
 		// A slot map that is outdated, or a grant that is on its way to its caller, can hide a hold from the first pass.
 		seen := make(map[[2]string]bool)
 		s.recheckAll(ctx, server, seen)
@@ -137,10 +137,10 @@ const (
 
 // recheckAll blocks until each hold of a server has been found, is lost, or has ended. It skips the keys and fields in seen,
 // and adds the others.
-func (s *Services) recheckAll(ctx context.Context, server script.Server, seen map[[2]string]bool) {
+func (s *Renewer) recheckAll(ctx context.Context, server script.Server, seen map[[2]string]bool) {
 	byRenewal := make(map[any][]Held)
-	for _, source := range StatesOf[HoldSource](s) {
-		for _, h := range source.Held(func(key string) bool { return s.Runner.Server(key) == server }) {
+	for _, source := range s.cfg.Sources() {
+		for _, h := range source.Held(func(key string) bool { return s.cfg.Runner.Server(key) == server }) {
 			if id := [2]string{h.Lease.Key, h.Lease.Field}; !seen[id] {
 				seen[id] = true
 				byRenewal[h.Lease.Renew] = append(byRenewal[h.Lease.Renew], h)
@@ -177,7 +177,7 @@ func (s *Services) recheckAll(ctx context.Context, server script.Server, seen ma
 }
 
 // recheck makes one attempt for holds that share a Renewal, and returns those that got no answer. If none has, it returns the cause.
-func (s *Services) recheck(ctx context.Context, held []Held) (unanswered []Held, err error) {
+func (s *Renewer) recheck(ctx context.Context, held []Held) (unanswered []Held, err error) {
 	now := time.Now()
 	held = slices.DeleteFunc(held, func(h Held) bool { return h.Lease.Over() || !h.Until.After(now) })
 	leases := make([]*watchdog.Lease, len(held))
