@@ -208,11 +208,10 @@ func WithDeadlockBreaking() Option {
 }
 
 // newReporter returns the reporter of a new client, or nil if it has none.
-func (s *settings) newReporter() *report.Reporter {
+func (s *settings) newReporter(svc *core.Services) *report.Reporter {
 	if s.withoutReports {
 		return nil
 	}
-	svc := s.svc
 	return report.New(report.Config{
 		Client:     svc.ClientID,
 		Key:        sync.OnceValues(svc.ReportsKey),

@@ -62,7 +62,7 @@ func Open(url string, opts ...Option) (*Client, error) {
 	if err := set.checkReplicas(); err != nil {
 		return nil, err
 	}
-	defaults := dial.Defaults{DialTimeout: set.svc.CommandTimeout, Timeouts: set.timeouts, Name: set.label, Private: true, Sentinels: sentinels}
+	defaults := dial.Defaults{DialTimeout: set.engine.CommandTimeout, Timeouts: set.timeouts, Name: set.label, Private: true, Sentinels: sentinels}
 	if set.restarts == restarts.KeepsGranting {
 		defaults.RedialFor = dial.ShortRestart
 	}

@@ -40,10 +40,8 @@ func invalidOption(format string, args ...any) Option {
 
 // settings is the configuration of a client under construction.
 type settings struct {
-	svc       *core.Services
+	engine    core.Config
 	notify    notify.Config
-	batch     int
-	poll      time.Duration
 	idle      time.Duration // of the pub/sub connection; 0 means the default
 	sharding  ShardedPubSub
 	replicas  transport.Replicas
@@ -64,16 +62,16 @@ type settings struct {
 // parseOptions applies opts to the defaults.
 func parseOptions(opts []Option) (settings, error) {
 	s := settings{
-		svc: &core.Services{
+		engine: core.Config{
+			RenewalBatch:   100,
+			Poll:           5 * time.Second,
 			Lease:          30 * time.Second,
 			FairTimeout:    5 * time.Minute,
 			CommandTimeout: 3 * time.Second,
 			MapName:        func(name string) string { return name },
 		},
 		replicas:  transport.Replicas{Mode: transport.KnownReplicas},
-		batch:     100,
 		shedAbove: throttle.DefaultRate,
-		poll:      5 * time.Second,
 		label:     defaultLabel,
 	}
 	for _, set := range opts {
@@ -100,7 +98,7 @@ func WithLease(d time.Duration) Option {
 	if d < 30*time.Millisecond {
 		return invalidOption("WithLease(%v): the lease must be at least 30ms to be renewed in time", d)
 	}
-	return validOption(func(s *settings) { s.svc.Lease, s.givenLease = lease.Round(d), d })
+	return validOption(func(s *settings) { s.engine.Lease, s.givenLease = lease.Round(d), d })
 }
 
 // WithRenewBatch sets the maximum number of leases that one command renews. The default is 100.
@@ -108,7 +106,7 @@ func WithRenewBatch(n int) Option {
 	if n < 1 {
 		return invalidOption("WithRenewBatch(%d): the batch size must be at least 1", n)
 	}
-	return validOption(func(s *settings) { s.batch = n })
+	return validOption(func(s *settings) { s.engine.RenewalBatch = n })
 }
 
 // WithFairTimeout sets how long the queue of a fair lock keeps a waiter that has no wait limit of its own. The timeouts
@@ -123,7 +121,7 @@ func WithFairTimeout(d time.Duration) Option {
 	if d < 100*time.Millisecond || d > 24*time.Hour {
 		return invalidOption("WithFairTimeout(%v): the timeout must be between 100ms and 24h", d)
 	}
-	return validOption(func(s *settings) { s.svc.FairTimeout = lease.Round(d) })
+	return validOption(func(s *settings) { s.engine.FairTimeout = lease.Round(d) })
 }
 
 // WithCommandTimeout sets how long a call keeps retrying when Redis doesn't reply. It applies to calls that don't wait
@@ -142,7 +140,7 @@ func WithCommandTimeout(d time.Duration) Option {
 		return invalidOption("WithCommandTimeout(%v): the timeout must be between 1ms and 1m", d)
 	}
 	return validOption(func(s *settings) {
-		s.svc.CommandTimeout = d
+		s.engine.CommandTimeout = d
 		s.hasCommandTimeout = true
 	})
 }
@@ -154,7 +152,7 @@ func WithPollFallback(d time.Duration) Option {
 	if d < 10*time.Millisecond {
 		return invalidOption("WithPollFallback(%v): the interval must be at least 10ms", d)
 	}
-	return validOption(func(s *settings) { s.poll = min(d, lease.Max) })
+	return validOption(func(s *settings) { s.engine.Poll = min(d, lease.Max) })
 }
 
 // WithPubSubIdleTimeout sets how long the pub/sub connection and its goroutines are kept after the last wait. The
@@ -238,7 +236,7 @@ func WithReplicas(n int, timeout time.Duration) Option {
 // the other libraries get a turn. Both cost extra commands, so remove the option after the rollout. An ACL user needs
 // the TYPE command.
 func WithStringLocks() Option {
-	return validOption(func(s *settings) { s.svc.StringLocks = true })
+	return validOption(func(s *settings) { s.engine.StringLocks = true })
 }
 
 // WithTokenTTL makes the keys of a fenced lock, an election or a group's shard expire once that lock, election or shard
@@ -262,21 +260,21 @@ func WithTokenTTL(d time.Duration) Option {
 	if problem := slip.MissingUnit(d); problem != "" {
 		return invalidOption("WithTokenTTL: %s", problem)
 	}
-	return validOption(func(s *settings) { s.svc.TokenTTL, s.givenTokenTTL = lease.Round(d), d })
+	return validOption(func(s *settings) { s.engine.TokenTTL, s.givenTokenTTL = lease.Round(d), d })
 }
 
 func (s *settings) timeoutOptions() timeouts.Options {
-	return timeouts.Options{Command: s.svc.CommandTimeout, HasCommand: s.hasCommandTimeout, Lease: s.svc.Lease, Replicas: s.replicas.Timeout}
+	return timeouts.Options{Command: s.engine.CommandTimeout, HasCommand: s.hasCommandTimeout, Lease: s.engine.Lease, Replicas: s.replicas.Timeout}
 }
 
 // checkReplicas validates the timeout of WithReplicas against the lease and the other timeouts.
 func (s *settings) checkReplicas() error {
 	read := s.timeouts.Socket
 	switch r := s.replicas; { // without replicas the timeout is zero
-	case r.Timeout > s.svc.Lease/3:
-		return errs.Invalid("WithReplicas(%d, %v): the timeout exceeds a third of the lease of %v, which leaves no time to renew; shorten it or raise WithLease", r.N, r.Timeout, s.svc.Lease)
-	case r.Timeout > s.svc.CommandTimeout:
-		return errs.Invalid("WithReplicas(%d, %v): the timeout exceeds the command timeout of %v; shorten it or raise WithCommandTimeout", r.N, r.Timeout, s.svc.CommandTimeout)
+	case r.Timeout > s.engine.Lease/3:
+		return errs.Invalid("WithReplicas(%d, %v): the timeout exceeds a third of the lease of %v, which leaves no time to renew; shorten it or raise WithLease", r.N, r.Timeout, s.engine.Lease)
+	case r.Timeout > s.engine.CommandTimeout:
+		return errs.Invalid("WithReplicas(%d, %v): the timeout exceeds the command timeout of %v; shorten it or raise WithCommandTimeout", r.N, r.Timeout, s.engine.CommandTimeout)
 	case read > 0 && r.Timeout >= read:
 		return errs.Invalid("WithReplicas(%d, %v): the timeout must be below the go-redis read timeout of %v; shorten it or raise ReadTimeout", r.N, r.Timeout, read)
 	}
@@ -332,7 +330,7 @@ func WithNameMapper(key func(name string) string) Option {
 	if key == nil {
 		return invalidOption("WithNameMapper(nil): omit the option instead")
 	}
-	return validOption(func(s *settings) { s.svc.MapName = key })
+	return validOption(func(s *settings) { s.engine.MapName = key })
 }
 
 // WithLabel sets a human-readable name for the client, such as "orders-7f9c". The default is

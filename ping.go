@@ -128,9 +128,9 @@ const (
 )
 
 // warn logs a warning for each setting that is valid, but was probably not meant. It returns them for Diagnose.
-func (s *settings) warn(longDelays []dial.Delay) (checks []checkup.Check) {
+func (s *settings) warn(setup *notify.Setup, longDelays []dial.Delay) (checks []checkup.Check) {
 	add := func(name checkup.Name, w notify.Warning) {
-		s.svc.Notify.Setup.Warn(w.Detail, w)
+		setup.Warn(w.Detail, w)
 		checks = append(checks, checkup.Check{Name: name, Status: checkup.Warning, Detail: w.Detail, Advice: w.Advice})
 	}
 	for _, d := range longDelays {
@@ -160,10 +160,10 @@ func (s *settings) infoRisks() string {
 	return strings.Join(risks, ", and ")
 }
 
-func (s *settings) warnOfDeniedInfo() {
+func (s *settings) warnOfDeniedInfo(setup *notify.Setup) {
 	const message = "this user may not run INFO"
 	if risks := s.infoRisks(); risks != "" {
-		s.svc.Notify.Setup.Warn(message, notify.Warning{Level: slog.LevelWarn, Message: message, Detail: risks, Advice: "grant +info, after any -@dangerous"})
+		setup.Warn(message, notify.Warning{Level: slog.LevelWarn, Message: message, Detail: risks, Advice: "grant +info, after any -@dangerous"})
 	}
 }
 

@@ -95,7 +95,7 @@ func (c *Client) stop(ctx context.Context) (err error) {
 		return ctx.Err() != nil && svc.Tasks.WaitFor(context.Background(), canceledCloseWait)
 	}
 	svc.Drain.Abandon(ctx)
-	svc.LeaveQueues(ctx, start.Add(drain.LeaveTimeout))
+	svc.Drain.LeaveQueues(ctx, start.Add(drain.LeaveTimeout), svc.Runner, svc.Scheduler, svc.Numbered)
 	svc.Reports.Close(ctx, start.Add(closeGrace))
 	svc.Drain.CutOff()
 	svc.Tasks.Stop()

@@ -1,5 +1,5 @@
-// Package core is what the primitives of one client share: its configuration and dependencies, renewal,
-// logging and events.
+// Package core is what the primitives of one client share: its configuration, the parts of its engine, and
+// the calls that need several of those parts.
 package core
 
 import (
@@ -23,39 +23,95 @@ import (
 	"github.com/holdfast-go/holdfast/internal/engine/wait"
 )
 
-// Services is the configuration and the dependencies that all primitives of one client share.
-type Services struct {
+// Config is the settings of a client that its primitives depend on.
+type Config struct {
 	ClientID string
-	Notify   *notify.Notifier
-	Runner   *script.Runner
-	Renewer  *renewal.Renewer
-	Tasks    *task.Group
-	Waits    *wait.Loop
-	Drain    *drain.State
-	// Scheduler has what the tickets of this client share.
-	Scheduler *sched.Scheduler
-	// Numbered sends the operations that must run at most once.
-	Numbered *numbered.Client
 	// Lease is the lease of auto-renewed holds.
 	Lease time.Duration
+	// RenewalBatch is the most leases in one renewal.
+	RenewalBatch int
 	// FairTimeout is how long Redis keeps the ticket of a waiter that has no maximum wait.
 	FairTimeout time.Duration
 	// CommandTimeout is how long a call keeps retrying without a reply.
 	CommandTimeout time.Duration
+	// Poll is the longest time between two attempts of a waiter.
+	Poll time.Duration
 	// TokenTTL is how long the key of a fencing token outlives its lock; 0 means forever.
 	TokenTTL time.Duration
 	// StringLocks makes plain locks treat a string with a TTL as a busy lock.
 	StringLocks bool
 	// MapName maps a name to its key.
 	MapName func(string) string
-	// Reports publishes slow waits and long holds. It is nil if that is turned off.
+	// OwnsTransport is that of drain.Config.
+	OwnsTransport bool
+}
+
+// Services is the configuration and the parts that all primitives of one client share.
+type Services struct {
+	Config
+
+	Notify  *notify.Notifier
+	Runner  *script.Runner
+	Tasks   *task.Group
+	Renewer *renewal.Renewer
+	Waits   *wait.Loop
+	Drain   *drain.State
+	// Scheduler has what the tickets of this client share.
+	Scheduler *sched.Scheduler
+	// Numbered sends the operations that must run at most once.
+	Numbered *numbered.Client
+	// Reports publishes slow waits and long holds. It is nil if that is turned off. The root sets it, because it needs package inspect.
 	Reports *report.Reporter
 	Permits report.HeldPermits
 
-	states sync.Map // see StateOf
-
+	states  sync.Map // see StateOf
 	handles sync.Map // handle being resumed -> channel that is closed afterwards
+}
 
+// New connects the parts of a client's engine. It sends nothing.
+func New(cfg Config, notifier *notify.Notifier, runner *script.Runner, subscribe func(channel string) sched.Subscription) *Services {
+	s := &Services{Config: cfg, Notify: notifier, Runner: runner, Tasks: runner.Tasks}
+	s.Drain = drain.New(drain.Config{
+		CommandTimeout: s.CommandTimeout,
+		Registries:     func() []drain.Registry { return StatesOf[drain.Registry](s) },
+		MovedAt:        func() time.Time { return runner.MovedAt("") },
+		OwnsTransport:  s.OwnsTransport,
+	})
+	s.Numbered = numbered.New(numbered.Config{Runner: runner, Tasks: s.Tasks, Timeout: s.CommandTimeout, Closing: s.Drain.Closed})
+	s.Scheduler = &sched.Scheduler{
+		ClientID:          s.ClientID,
+		Cluster:           runner.IsCluster,
+		Poll:              s.Poll,
+		Subscribe:         subscribe,
+		RoundTrip:         runner.RoundTrip,
+		CountsSubscribers: runner.CountsSubscribers,
+		Go:                s.Tasks.Go,
+		Done:              s.Tasks.Done(),
+		OnDenied:          s.warnQueueDenied,
+		OnPublishDenied:   s.OnPublishDenied,
+	}
+	s.Waits = &wait.Loop{
+		Log:            notifier.Log,
+		Scheduler:      s.Scheduler,
+		Poll:           s.Poll,
+		CommandTimeout: s.CommandTimeout,
+		Drain:          s.Drain,
+		ReplyTime:      runner.ReplyTime,
+		OnUnset:        notifier.WarnUnset,
+	}
+	renewing := renewal.Config{
+		Runner:  runner,
+		Tasks:   s.Tasks,
+		Lease:   s.Lease,
+		Batch:   s.RenewalBatch,
+		Log:     notifier.Log,
+		Sources: func() []renewal.HoldSource { return StatesOf[renewal.HoldSource](s) },
+	}
+	if notifier.Observe != nil {
+		renewing.Observe = notifier.EmitRenewal
+	}
+	s.Renewer = renewal.New(renewing)
+	return s
 }
 
 // Key returns the Redis key of a name, or ErrInvalid if the name or the mapped key is invalid.
@@ -98,8 +154,8 @@ func (s *Services) OnPublishDenied(key string) {
 	}
 }
 
-// WarnQueueDenied logs that a script could not use the queue of clients.
-func (s *Services) WarnQueueDenied(key string) {
+// warnQueueDenied logs that a script could not use the queue of clients.
+func (s *Services) warnQueueDenied(key string) {
 	s.Notify.Log.WarnContext(repeat.Once(""), "holdfast: the queue of waiting clients is denied, so they race for each release; grant this user the permissions in docs/acl.md",
 		"key", sched.QueueKey(key))
 }

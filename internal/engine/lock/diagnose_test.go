@@ -19,7 +19,7 @@ import (
 func TestWaitForLocalHoldIsLoggedAfterTenSeconds(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		log := &redistest.Diary{}
-		s.Log = slog.New(slog.NewTextHandler(log, nil))
+		s.Notify.Log = slog.New(slog.NewTextHandler(log, nil))
 		l := s.lock(s.plain)
 		h, err := l.Lock(t.Context())
 		require.NoError(t, err)
@@ -40,7 +40,7 @@ func TestWaitForLocalHoldIsLoggedAfterTenSeconds(t *testing.T) {
 func TestEachDeadlockWarningHasItsOwnRateLimit(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		log := &redistest.Diary{}
-		s.Log = slog.New(slog.NewTextHandler(log, nil))
+		s.Notify.Log = slog.New(slog.NewTextHandler(log, nil))
 		l := s.lock(s.plain)
 		outer, err := l.Lock(t.Context())
 		require.NoError(t, err)

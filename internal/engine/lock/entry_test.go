@@ -17,7 +17,7 @@ func TestNothingIsLoggedUnderTheMutex(t *testing.T) {
 	runInBubble(t, func(t *testing.T, s *fakeRedis) {
 		e := s.entry(t)
 		var free []bool
-		s.Log = slog.New(logHook(func(slog.Record) {
+		s.Notify.Log = slog.New(logHook(func(slog.Record) {
 			isFree := e.mu.TryLock()
 			if isFree {
 				e.mu.Unlock()
@@ -44,7 +44,7 @@ func TestAllContextsEndBeforeALossIsLogged(t *testing.T) {
 		require.NoError(t, err)
 		firstDone, secondDone := first.Context().Done(), second.Context().Done()
 		var bothEnded []bool
-		s.Log = slog.New(logHook(func(slog.Record) {
+		s.Notify.Log = slog.New(logHook(func(slog.Record) {
 			bothEnded = append(bothEnded, task.IsClosed(firstDone) && task.IsClosed(secondDone))
 		}))
 		s.lock(s.reader).l.MarkLost([]string{first.Owner()}, "was forced open")

@@ -138,7 +138,7 @@ func newScenarioRun(t *testing.T, s *fakeRedis) *scenarioRun {
 		holds:   make(map[string]hold.Impl),
 		subs:    make(map[string]*fakeSubscription),
 	}
-	s.Log = slog.New(logHook(func(record slog.Record) {
+	s.Notify.Log = slog.New(logHook(func(record slog.Record) {
 		if record.Message == "holdfast: hold lost" {
 			r.report("loss logged")
 		}
