@@ -122,17 +122,6 @@ func (h *Hold) Extend(ctx context.Context, d time.Duration) error {
 	return h.extend(ctx, d)
 }
 
-// extend is Extend for a duration that this package has computed.
-func (h *Hold) extend(ctx context.Context, d time.Duration) error {
-	if ctx == nil {
-		return core.ErrNilContext("extend", h.Name())
-	}
-	if d <= 0 {
-		return errs.Invalid("extend %s by %v: the duration must be positive", errs.Quote(h.Name()), d)
-	}
-	return h.state().Extend(ctx, d)
-}
-
 // AtLeast sets a minimum hold time: the lock stays reserved for at least d from now, even if the hold
 // is released earlier. Use it instead of the option [AtLeast] if you learn only after acquiring
 // the lock whether there is work to do.

@@ -20,13 +20,6 @@ import (
 // never returns, so the majority has then been held without interruption. Otherwise another caller
 // could have held the lock in between, and the late grant would hide that.
 
-// terms are the times that Extend, AtLeast and AtMost have set for a hold. A late member gets them before it joins.
-type terms struct {
-	leaseEnd      time.Time
-	reservedUntil time.Time
-	limit         hold.Limit
-}
-
 // apply gives h the terms.
 func (t terms) apply(ctx context.Context, h *Hold) error {
 	h.state().SetLimit(t.limit)

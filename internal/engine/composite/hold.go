@@ -377,3 +377,21 @@ func (g *compositeHold) RestoreHandle(handle string) error {
 	g.finish(err)
 	return err
 }
+
+// terms are the times that Extend, AtLeast and AtMost have set for a hold. A late member gets them before it joins.
+type terms struct {
+	leaseEnd      time.Time
+	reservedUntil time.Time
+	limit         hold.Limit
+}
+
+// extend is Extend for a duration that this package has computed.
+func (h *Hold) extend(ctx context.Context, d time.Duration) error {
+	if ctx == nil {
+		return core.ErrNilContext("extend", h.Name())
+	}
+	if d <= 0 {
+		return errs.Invalid("extend %s by %v: the duration must be positive", errs.Quote(h.Name()), d)
+	}
+	return h.state().Extend(ctx, d)
+}

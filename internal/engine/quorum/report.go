@@ -1,0 +1,29 @@
+package rlock
+
+// reportWait makes a call that waits visible in the reports of each member's client, until end is called.
+func (c *quorumCall) reportWait() (end func()) {
+	var ends []func()
+	for _, m := range c.lock.members {
+		if core := m.core(); core != nil && c.waits && !c.opts.Unreported {
+			item := report.LocalItem{Name: core.Name(), Key: m.site.Key, Kind: m.site.Kind, Role: hold.QuorumMember, Site: c.opts.CallSite}
+			lastError := func() error { return cmp.Or(core.LastError(), c.lastFailure()) }
+			ends = append(ends, core.Object().Svc.Reports.BeginWait(c.parentCtx, report.LocalWait{LocalItem: item, LastError: lastError}))
+		}
+	}
+	return func() {
+		for _, end := range ends {
+			end()
+		}
+	}
+}
+
+// lastFailure returns the error of the latest vote in the call's queue, if too few servers replied.
+func (c *quorumCall) lastFailure() error {
+	if c.queue == nil {
+		return nil
+	}
+	if err := c.queue.lastRefusal(); errors.Is(err, errs.ErrUnavailable) {
+		return err
+	}
+	return nil
+}
