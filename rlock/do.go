@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/engine/composite"
 	"github.com/holdfast-go/holdfast/internal/engine/core"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lease"
@@ -27,8 +28,8 @@ func do(ctx context.Context, l Locker, fn func(ctx context.Context) error, acqui
 // run calls fn as a function that Shutdown waits for, and then releases h. Inside do, its variables would be on the stack during
 // the acquisition, which makes it more expensive for a new goroutine to grow its stack.
 func (h *Hold) run(ctx context.Context, fn func(ctx context.Context) error) error {
-	f := lease.NewFunction(h.innerContext(), h.Name(), lease.OriginOf(ctx), lease.NoGrace)
-	holders, others := h.appendHolders(make([]*core.Services, 0, 1)), h.memberClients()
+	f := lease.NewFunction(h.state().InnerContext(), h.Name(), lease.OriginOf(ctx), lease.NoGrace)
+	holders, others := appendHolders(make([]*core.Services, 0, 1), h.impl), h.memberClients()
 	defer func() {
 		for _, client := range append(holders, others...) {
 			client.Drain.EndFunction(f)
@@ -55,15 +56,15 @@ func (h *Hold) logFailedRelease(err error) {
 }
 
 // holders returns the client of the hold, or those of its members. A fake hold has none.
-func (h *Hold) holders() []*core.Services { return h.appendHolders(nil) }
+func (h *Hold) holders() []*core.Services { return appendHolders(nil, h.impl) }
 
-func (h *Hold) appendHolders(clients []*core.Services) []*core.Services {
-	switch impl := h.impl.(type) {
+func appendHolders(clients []*core.Services, h hold.Impl) []*core.Services {
+	switch impl := h.(type) {
 	case *lock.Hold:
 		clients = append(clients, impl.Services())
-	case *compositeHold:
-		for _, member := range impl.snapshot() { // a custom Locker shows its client only through its hold
-			clients = member.appendHolders(clients)
+	case *composite.Hold:
+		for _, member := range impl.Snapshot() { // a custom Locker shows its client only through its hold
+			clients = appendHolders(clients, member)
 		}
 	}
 	return slices.Compact(clients)
@@ -71,8 +72,8 @@ func (h *Hold) appendHolders(clients []*core.Services) []*core.Services {
 
 // memberClients returns the clients of all members of a composite hold, also of those that a quorum hasn't got.
 func (h *Hold) memberClients() []*core.Services {
-	if g, ok := h.impl.(*compositeHold); ok {
-		return slices.Compact(g.composite.clients())
+	if g, ok := h.impl.(*composite.Hold); ok {
+		return slices.Compact(g.Lock.Clients())
 	}
 	return nil
 }

@@ -33,6 +33,9 @@ type fakeHold struct {
 
 // end ends the hold, and reports whether it was still held.
 func (f *fakeHold) end(cause error) bool {
+	if f.cancel == nil { // the zero Hold never ends
+		return true
+	}
 	if !f.cause.CompareAndSwap(nil, &cause) {
 		return false
 	}
@@ -79,10 +82,10 @@ func (f *fakeHold) CheckDetach() error {
 	return errs.Invalid("detach %s: it is a fake hold; test handles with package holdfasttest", errs.Quote(f.name))
 }
 
-// state returns the implementation of h. The zero Hold has none, and acts as a new fake hold in each call.
+// state returns the implementation of h. The zero Hold has none, and acts as a fake hold that never ends.
 func (h *Hold) state() hold.Impl {
 	if h.impl == nil {
-		return &fakeHold{ctx: context.Background(), cancel: func(error) {}}
+		return &fakeHold{ctx: context.Background()}
 	}
 	return h.impl
 }

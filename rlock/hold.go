@@ -5,9 +5,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/internal/base/slip"
-	"github.com/holdfast-go/holdfast/internal/engine/core"
+	"github.com/holdfast-go/holdfast/internal/engine/composite"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lease"
 )
@@ -53,8 +52,6 @@ func (h *Hold) Name() string { return h.state().Name() }
 // Canceling the context that was passed to Lock cancels this context too, but does not release
 // the lock. The lock stays held and renewed until Unlock.
 func (h *Hold) Context() context.Context { return h.state().Context() }
-
-func (h *Hold) innerContext() context.Context { return h.state().InnerContext() }
 
 // Owner returns the holder ID, which has the form <client id>:<owner id>:<number>. It is the field
 // name in the lock's hash in Redis; for a write lock, that field has the suffix ":write". For a
@@ -119,7 +116,7 @@ func (h *Hold) Unlock(ctx context.Context) error { return h.state().Unlock(ctx) 
 //   - ErrUnavailable, ErrDenied, ErrClosed.
 func (h *Hold) Extend(ctx context.Context, d time.Duration) error {
 	h.checkUnit("the time of Extend", d)
-	return h.extend(ctx, d)
+	return composite.Extend(ctx, h.state(), d)
 }
 
 // AtLeast sets a minimum hold time: the lock stays reserved for at least d from now, even if the hold
@@ -168,10 +165,18 @@ func (h *Hold) checkUnit(what string, d time.Duration) {
 // all members are released.
 func (h *Hold) Detach() (handle string, err error) { return h.state().Detach() }
 
-// asHold wraps a result of package lock in a Hold.
+// asHold wraps a result of the engine in a Hold.
 func asHold(i hold.Impl, err error) (*Hold, error) {
 	if err != nil {
 		return nil, err
 	}
 	return &Hold{i}, nil
+}
+
+// asImpl is the inverse of asHold. A custom Locker may return neither a hold nor an error.
+func asImpl(h *Hold, err error) (hold.Impl, error) {
+	if h == nil {
+		return nil, err
+	}
+	return h.state(), err
 }

@@ -1,17 +1,10 @@
 package rlock
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"slices"
-	"strings"
-	"time"
 
-	"github.com/holdfast-go/holdfast/internal/base/errs"
-	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
+	"github.com/holdfast-go/holdfast/internal/engine/multi"
 )
 
 // MultiLock acquires several locks together: either all of them or none, like Redisson's RedissonMultiLock. The members
@@ -46,30 +39,16 @@ import (
 //
 // If such a call must be served, nest the locks instead, in the same order everywhere.
 type MultiLock struct {
-	composite // members are in the order of acquisition
+	several
+	multi multi.Lock
 }
 
 var _ Locker = (*MultiLock)(nil)
 
 // MultiLock creates a MultiLock. resume is the client's Resume method.
 func (Factory) MultiLock(resume func(ctx context.Context, handle string, opts ...Option) (*Hold, error), locks ...Locker) *MultiLock {
-	l := &MultiLock{composite{resume: resume}}
-	l.setMembers(locks)
-	if len(locks) == 0 {
-		l.err = errs.Invalid("a multi lock has no members; pass at least one lock")
-	}
-	if l.err == nil {
-		l.members, l.err = sortAndDedupe(l.members)
-	}
-	l.err = cmp.Or(l.err, l.checkSize("multi lock"))
-	l.need = len(l.members)
-	for _, m := range l.members {
-		if nested, ok := m.lock.(*MultiLock); ok {
-			l.size += nested.size
-		} else {
-			l.size++
-		}
-	}
+	l := new(MultiLock)
+	l.multi = multi.Make(&l.lock, asMembers(locks), adaptResume(resume))
 	return l
 }
 
@@ -89,7 +68,7 @@ func (Factory) MultiLock(resume func(ctx context.Context, handle string, opts ..
 //   - ErrNotReplicated, ErrDenied, ErrReentry, ErrUpgrade, ErrDeadlock or ErrClosed from a member.
 //   - Any error from your own implementation of Locker.
 func (l *MultiLock) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
-	return l.call(ctx, "multi", opts, true, l.acquire)
+	return asHold(l.lock.Call(ctx, "multi", opts, true, l.multi.Acquire))
 }
 
 // TryLock makes one attempt to acquire all members. With the option Wait(d), it waits for up to d. As long as Redis
@@ -113,7 +92,7 @@ func (l *MultiLock) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
 //     Member, and the member's remaining lease.
 //   - ErrUnavailable if Redis doesn't reply.
 func (l *MultiLock) TryLock(ctx context.Context, opts ...Option) (*Hold, error) {
-	return l.call(ctx, "multi", opts, false, l.acquire)
+	return asHold(l.lock.Call(ctx, "multi", opts, false, l.multi.Acquire))
 }
 
 // Do acquires all members as Lock does, calls fn with the hold's Context, and releases them, even if fn

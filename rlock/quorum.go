@@ -1,20 +1,10 @@
 package rlock
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"math/rand/v2"
-	"slices"
-	"time"
 
-	"github.com/holdfast-go/holdfast/internal/base/errs"
-	"github.com/holdfast-go/holdfast/internal/base/task"
-	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
-	"github.com/holdfast-go/holdfast/internal/engine/lease"
-	"github.com/holdfast-go/holdfast/internal/engine/owner"
+	"github.com/holdfast-go/holdfast/internal/engine/quorum"
 )
 
 // QuorumLock is a lock on several independent servers. A caller holds it by holding a majority of its members, so it
@@ -59,12 +49,8 @@ import (
 // [How to do distributed locking]: https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-locking.html
 // [Is Redlock safe?]: http://antirez.com/news/101
 type QuorumLock struct {
-	composite
-	lease   time.Duration // of a renewed hold: the shortest lease among the members' clients
-	timeout time.Duration // the shortest command timeout among those clients; 0 if none is known
-
-	gates    []int    // the members' indexes, in the order in which they serve as the gate; nil if calls don't queue
-	queueKey queueKey // zero if each call has a queue of its own
+	several
+	quorum quorum.Lock
 }
 
 var _ Locker = (*QuorumLock)(nil)
@@ -75,30 +61,8 @@ var _ Locker = (*QuorumLock)(nil)
 // if two locks share a client or are known to share a server, if locks is empty or has more than 10,000
 // elements, or if a lock is nil or has an invalid name.
 func Quorum(locks ...Locker) *QuorumLock {
-	l := &QuorumLock{need: len(locks)/2 + 1, lease: lease.Max}
-	l.setMembers(locks)
-	if len(locks) == 0 {
-		l.err = errs.Invalid("a quorum lock has no members; pass one lock for each server")
-	}
-	l.err = cmp.Or(l.err, l.checkSize("quorum lock"))
-	if l.err != nil {
-		return l
-	}
-	l.err = checkIndependent(l.members)
-	if !slices.ContainsFunc(locks, func(m Locker) bool { return m.Name() != locks[0].Name() }) {
-		l.name = locks[0].Name()
-	}
-	for _, m := range l.members {
-		if m.site.Lease > 0 {
-			l.lease = min(l.lease, m.site.Lease)
-		}
-		if builtin, ok := m.lock.(interface{ commandTimeout() time.Duration }); ok {
-			d := builtin.commandTimeout()
-			l.timeout = min(cmp.Or(l.timeout, d), d)
-		}
-	}
-	l.memberTimeout = memberTimeoutFor(l.lease)
-	l.setQueue()
+	l := new(QuorumLock)
+	l.quorum = quorum.Make(&l.lock, asMembers(locks))
 	return l
 }
 
@@ -114,7 +78,7 @@ func Quorum(locks ...Locker) *QuorumLock {
 //   - ErrInvalid, ErrDenied, ErrReentry, ErrClosed, or an error from your own implementation of
 //     Locker, if so many members return such errors that no majority is possible.
 func (l *QuorumLock) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
-	return l.call(ctx, "quorum", opts, true, l.acquire)
+	return asHold(l.lock.Call(ctx, "quorum", opts, true, l.quorum.Acquire))
 }
 
 // TryLock makes one attempt to acquire a majority, and retries only after a split vote. With the option
@@ -128,7 +92,7 @@ func (l *QuorumLock) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
 //     those members. Its text says "no majority" if a majority replied, but some of the replies were grants and the
 //     others said that the member is busy.
 func (l *QuorumLock) TryLock(ctx context.Context, opts ...Option) (*Hold, error) {
-	return l.call(ctx, "quorum", opts, false, l.acquire)
+	return asHold(l.lock.Call(ctx, "quorum", opts, false, l.quorum.Acquire))
 }
 
 // Do acquires the lock as Lock does, calls fn with the hold's Context, and releases the lock, even if

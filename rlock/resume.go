@@ -2,14 +2,12 @@ package rlock
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"strings"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/engine/composite"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lock"
+	"github.com/holdfast-go/holdfast/internal/engine/multi"
 )
 
 // kinds maps the kind ID in a handle to the kind of lock that resumes it.
@@ -36,3 +34,15 @@ func (f Factory) Resume(ctx context.Context, kind *lock.Kind, h hold.Handle, opt
 
 // resumeFunc is the type of Client.Resume.
 type resumeFunc = func(ctx context.Context, handle string, opts ...Option) (*Hold, error)
+
+// adaptResume makes resume return the implementation of its Hold.
+func adaptResume(resume resumeFunc) composite.ResumeFunc {
+	return func(ctx context.Context, handle string, opts ...Option) (hold.Impl, error) {
+		return asImpl(resume(ctx, handle, opts...))
+	}
+}
+
+// ResumeMulti resumes the detached hold of a MultiLock by calling resume for each member.
+func (f Factory) ResumeMulti(ctx context.Context, handle string, resume resumeFunc, opts ...Option) (*Hold, error) {
+	return asHold(multi.Resume(ctx, f.Services, handle, adaptResume(resume), opts...))
+}

@@ -1,4 +1,4 @@
-package rlock
+package composite
 
 import (
 	"cmp"
@@ -18,22 +18,29 @@ import (
 	"github.com/holdfast-go/holdfast/internal/engine/wait"
 )
 
-// compositeCall is one call of Lock or TryLock.
-type compositeCall struct {
-	opts          hold.Options
-	ctx           context.Context
-	memberOpts    []Option // passed to each member
-	waits         bool
-	deadline      time.Time     // when the wait ends; zero if only ctx limits it
-	memberTimeout time.Duration // like composite.memberTimeout, but for the lease of this call
+// Call is one call of Lock or TryLock.
+type Call struct {
+	Opts          hold.Options
+	Ctx           context.Context
+	MemberOpts    []hold.Option // passed to each member
+	Waits         bool
+	Deadline      time.Time     // when the wait ends; zero if only Ctx limits it
+	MemberTimeout time.Duration // like Lock.MemberTimeout, but for the lease of this call
 }
 
-// maxExpiredRounds is how often the lease may expire during an acquisition before the call fails.
-const maxExpiredRounds = 3
+// MaxExpiredRounds is how often the lease may expire during an acquisition before the call fails.
+const MaxExpiredRounds = 3
 
-// call validates a call of Lock or TryLock, runs it with acquire, and reports it to the hooks as a call of the given
+// maxUnbatchedTry is the most members, over all levels, that a call that doesn't wait tries one at a time. It then
+// takes no member after a busy one, so that of two racing calls one succeeds, unless multi locks are nested. With more
+// members, a short lease could expire during the call.
+const maxUnbatchedTry = 16
+
+// Call validates a call of Lock or TryLock, runs it with acquire, and reports it to the hooks as a call of the given
 // kind. blocking is whether it waits without the option Wait.
-func (l *composite) call(ctx context.Context, kind string, opts []Option, blocking bool, acquire func(compositeCall) (*Hold, error)) (h *Hold, err error) {
+func (l *Lock) Call(
+	ctx context.Context, kind string, opts []hold.Option, blocking bool, acquire func(Call) (hold.Impl, error),
+) (h hold.Impl, err error) {
 	o, err := hold.ParseOptions(opts)
 	if err = cmp.Or(l.check(ctx, "lock"), err); err != nil {
 		return nil, err
@@ -49,112 +56,113 @@ func (l *composite) call(ctx context.Context, kind string, opts []Option, blocki
 		}
 	}
 	// Only a small call that doesn't wait tries one lock at a time. A quorum gives its members too little time for that.
-	o.KeepsBatches = o.KeepsBatches || waits || l.size > maxUnbatchedTry || o.Role == hold.QuorumMember
-	c := compositeCall{opts: o, ctx: ctx, waits: waits}
+	o.KeepsBatches = o.KeepsBatches || waits || l.Size > maxUnbatchedTry || o.Role == hold.QuorumMember
+	c := Call{Opts: o, Ctx: ctx, Waits: waits}
 	if o.Wait > 0 {
-		c.deadline = time.Now().Add(o.Wait)
+		c.Deadline = time.Now().Add(o.Wait)
 	}
 	// One client reports the call, so that it counts once. If all members are custom Lockers, no client is known, and the
 	// attempts stay unmarked so that they count in its place.
-	clients := l.clients()
+	clients := l.Clients()
 	if len(clients) > 0 && !o.Inner {
 		clients[0].Setup.CheckOptions(&o)
 	}
 	if i := slices.IndexFunc(clients, (*core.Services).WatchesWaits); i >= 0 && !o.Inner {
-		end := clients[i].BeginWait(hold.Subject{Name: l.name, Kind: kind, Permits: 1, Reentry: l.encloses(owner.ScopeOf(ctx)), Context: ctx})
+		end := clients[i].BeginWait(hold.Subject{Name: l.Name, Kind: kind, Permits: 1, Reentry: l.encloses(owner.ScopeOf(ctx)), Context: ctx})
 		defer func() { end(errs.HolderIn(err), err) }()
 	}
 	o.Inner = o.Inner || len(clients) > 0
-	c.memberOpts = o.ForMember()
+	c.MemberOpts = o.ForMember()
 	h, err = acquire(c)
 	if errors.Is(err, errs.ErrReleased) && ctx.Err() == nil && slices.ContainsFunc(clients, isClosing) { // Shutdown has released a member
-		err = fmt.Errorf("%w: lock %s", errs.ErrClosed, errs.Quote(l.name))
+		err = fmt.Errorf("%w: lock %s", errs.ErrClosed, errs.Quote(l.Name))
 	}
-	return h, c.opts.Explain(err)
+	return h, c.Opts.Explain(err)
 }
 
 func isClosing(client *core.Services) bool { return task.IsClosed(client.Drain.Closed) }
 
-func (c *compositeCall) deadlinePassed() bool {
-	return !c.deadline.IsZero() && !time.Now().Before(c.deadline)
+// DeadlinePassed reports whether the time of the option Wait has elapsed.
+func (c *Call) DeadlinePassed() bool {
+	return !c.Deadline.IsZero() && !time.Now().Before(c.Deadline)
 }
 
-// backOff sleeps for a random time of up to d. It returns early at the deadline, or when the context is done.
-func (c *compositeCall) backOff(d time.Duration) {
+// BackOff sleeps for a random time of up to d. It returns early at the deadline, or when the context is done.
+func (c *Call) BackOff(d time.Duration) {
 	d = rand.N(d)
-	if !c.deadline.IsZero() {
-		d = min(d, time.Until(c.deadline))
+	if !c.Deadline.IsZero() {
+		d = min(d, time.Until(c.Deadline))
 	}
-	task.Sleep(d, c.ctx.Done())
+	task.Sleep(d, c.Ctx.Done())
 }
 
-// acquireMember acquires m. It makes one attempt or, if wait is set, waits for as long as the call may.
-func (c *compositeCall) acquireMember(ctx context.Context, m member, wait bool) (h *Hold, err error) {
+// AcquireMember acquires m. It makes one attempt or, if wait is set, waits for as long as the call may.
+func (c *Call) AcquireMember(ctx context.Context, m Member, wait bool) (h hold.Impl, err error) {
 	switch {
 	case !wait:
-		h, err = m.lock.TryLock(ctx, c.memberOpts...)
-	case c.deadline.IsZero():
-		h, err = m.lock.Lock(ctx, c.memberOpts...)
+		h, err = m.Acquire(ctx, m.Locker, false, c.MemberOpts)
+	case c.Deadline.IsZero():
+		h, err = m.Acquire(ctx, m.Locker, true, c.MemberOpts)
 	default:
-		h, err = m.lock.TryLock(ctx, append(c.memberOpts, Wait(time.Until(c.deadline)))...)
+		h, err = m.Acquire(ctx, m.Locker, false, append(c.MemberOpts, hold.Wait(time.Until(c.Deadline))))
 	}
 	if err == nil && h == nil {
 		err = errs.Invalid("lock %s returned neither a hold nor an error; its Lock and TryLock must return one of them",
-			errs.Quote(m.lock.Name()))
+			errs.Quote(m.Name()))
 	}
 	return h, err
 }
 
-// memberWait is how tryMember treats a busy member. With the zero value it fails.
-type memberWait struct {
-	wait time.Duration // for the member
-	// tryFirst makes one attempt before the wait. A waiter respects the member's queue, which an attempt doesn't.
-	tryFirst bool
-	useBy    time.Time // see hold.UseBy; may be zero
-	// onBusy, unless it is nil, is called if the single or first attempt finds the member busy.
-	onBusy func(*errs.NotAcquiredError)
+// MemberWait is how TryMember treats a busy member. With the zero value it fails.
+type MemberWait struct {
+	Wait time.Duration // for the member
+	// TryFirst makes one attempt before the wait. A waiter respects the member's queue, which an attempt doesn't.
+	TryFirst bool
+	UseBy    time.Time // see hold.UseBy; may be zero
+	// OnBusy, unless it is nil, is called if the single or first attempt finds the member busy.
+	OnBusy func(*errs.NotAcquiredError)
 }
 
-// untilCanceled is a memberWait.wait without a limit.
-const untilCanceled time.Duration = -1
+// UntilCanceled is a MemberWait.Wait without a limit.
+const UntilCanceled time.Duration = -1
 
-// tryMember acquires m, and waits for it as p says, whether or not the call has time left.
-func (c *compositeCall) tryMember(ctx context.Context, m member, p memberWait) (*Hold, error) {
-	if p.wait == 0 || p.tryFirst {
-		h, err := c.acquireMember(ctx, m, false)
-		if busy, ok := errors.AsType[*errs.NotAcquiredError](err); ok && p.onBusy != nil && ctx.Err() == nil && !script.Temporary(err) {
-			p.onBusy(busy)
+// TryMember acquires m, and waits for it as p says, whether or not the call has time left.
+func (c *Call) TryMember(ctx context.Context, m Member, p MemberWait) (hold.Impl, error) {
+	if p.Wait == 0 || p.TryFirst {
+		h, err := c.AcquireMember(ctx, m, false)
+		if busy, ok := errors.AsType[*errs.NotAcquiredError](err); ok && p.OnBusy != nil && ctx.Err() == nil && !script.Temporary(err) {
+			p.OnBusy(busy)
 		}
-		if p.wait == 0 || !errors.Is(err, errs.ErrNotAcquired) {
+		if p.Wait == 0 || !errors.Is(err, errs.ErrNotAcquired) {
 			return h, err
 		}
 	}
-	limited := c.usedBy(p.useBy)
-	limited.deadline = time.Time{}
-	if p.wait != untilCanceled {
-		limited.deadline = time.Now().Add(p.wait)
+	limited := c.UsedBy(p.UseBy)
+	limited.Deadline = time.Time{}
+	if p.Wait != UntilCanceled {
+		limited.Deadline = time.Now().Add(p.Wait)
 	}
-	return limited.acquireMember(ctx, m, true)
+	return limited.AcquireMember(ctx, m, true)
 }
 
-// usedBy returns a copy of the call that passes hold.UseBy to its members.
-func (c *compositeCall) usedBy(t time.Time) *compositeCall {
+// UsedBy returns a copy of the call that passes hold.UseBy to its members.
+func (c *Call) UsedBy(t time.Time) *Call {
 	hurried := *c
-	hurried.memberOpts = slices.Clip(append(c.memberOpts, hold.UseBy(t)))
+	hurried.MemberOpts = slices.Clip(append(c.MemberOpts, hold.UseBy(t)))
 	return &hurried
 }
 
-// undoGrace is how long a call whose context is done waits for its releases to be sent.
-const undoGrace = 10 * time.Millisecond
+// UndoGrace is how long a call whose context is done waits for its releases to be sent.
+const UndoGrace = 10 * time.Millisecond
 
-// undo releases the members of a failed round. A release that times out continues in the background.
-// undo returns only errors that a retry won't fix.
-func (c *compositeCall) undo(holds ...*Hold) error {
-	ctx, cancel := withMemberTimeout(c.ctx, c.memberTimeout)
+// Undo releases the members of a failed round. A release that times out continues in the background.
+// Undo returns only errors that a retry won't fix.
+func (c *Call) Undo(holds ...hold.Impl) error {
+	ctx, cancel := withMemberTimeout(c.Ctx, c.MemberTimeout)
 	defer cancel()
 	if ctx.Err() != nil {
-		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), undoGrace)
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), UndoGrace)
 		defer cancel()
 	}
-	return joinExcept(releaseAll(ctx, holds), errs.ErrNotHeld, errs.ErrClosed, errs.ErrUncertain)
+	return JoinExcept(ReleaseAll(ctx, holds), errs.ErrNotHeld, errs.ErrClosed, errs.ErrUncertain)
 }

@@ -1,4 +1,4 @@
-package rlock
+package composite
 
 import (
 	"context"
@@ -9,9 +9,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/conn/script"
 )
 
-// errCanceled returns the error for a call whose context is done. last is the call's last error, or nil.
-func (l *composite) errCanceled(ctx context.Context, op string, lastErr error) error {
-	return errs.WithLastError(errs.Failed(op, l.name, script.ContextError(ctx), false), lastErr)
+// ErrCanceled returns the error for a call whose context is done. last is the call's last error, or nil.
+func (l *Lock) ErrCanceled(ctx context.Context, op string, lastErr error) error {
+	return errs.WithLastError(errs.Failed(op, l.Name, script.ContextError(ctx), false), lastErr)
 }
 
 // quorumError combines the members' results for one operation. It returns nil if at least need succeeded.
@@ -31,16 +31,16 @@ func quorumError(need int, results []error) error {
 	if len(results)-notHeld >= need { // enough members may still be held, so don't report that the hold has ended
 		results = slices.DeleteFunc(results, isNotHeld)
 	}
-	return lossFirst(results)
+	return LossFirst(results)
 }
 
 func isNotHeld(err error) bool {
 	return errors.Is(err, errs.ErrLost) || errors.Is(err, errs.ErrNotHeld)
 }
 
-// lossFirst joins errors so that losses come first, and members that were never held come last. The order
+// LossFirst joins errors so that losses come first, and members that were never held come last. The order
 // matters because errors.As returns the first NotHeldError, whose reason must describe the whole hold.
-func lossFirst(results []error) error {
+func LossFirst(results []error) error {
 	rank := func(err error) int {
 		notHeld, ok := errors.AsType[*errs.NotHeldError](err)
 		switch {
@@ -54,8 +54,8 @@ func lossFirst(results []error) error {
 	return errors.Join(slices.SortedStableFunc(slices.Values(results), func(a, b error) int { return rank(a) - rank(b) })...)
 }
 
-// joinExcept joins the errors that match none of the harmless ones.
-func joinExcept(results []error, harmless ...error) error {
+// JoinExcept joins the errors that match none of the harmless ones.
+func JoinExcept(results []error, harmless ...error) error {
 	for _, target := range harmless {
 		results = slices.DeleteFunc(results, func(err error) bool { return errors.Is(err, target) })
 	}

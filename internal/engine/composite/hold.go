@@ -1,4 +1,4 @@
-package rlock
+package composite
 
 import (
 	"context"
@@ -11,64 +11,77 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/engine/core"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lease"
 	"github.com/holdfast-go/holdfast/internal/engine/owner"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// compositeHold implements a Hold of a MultiLock or QuorumLock. It consists of the members' holds.
-type compositeHold struct {
-	composite     *composite
-	parentCtx     context.Context           // the context with which it was acquired
-	newContext    func() context.Context    // creates the hold's context, which many holds never need
-	fixedLease    bool                      // its lease isn't renewed
-	memberTimeout time.Duration             // how long one member may take to reply; 0 means no limit
-	cancels       []context.CancelCauseFunc // called when the hold ends
-	round         *round                    // the round that won it; nil for a multi lock
+// Hold is a hold of a multi lock or a quorum. It consists of the members' holds.
+type Hold struct {
+	Lock          *Lock
+	ParentCtx     context.Context           // the context with which it was acquired
+	NewContext    func() context.Context    // creates the hold's context, which many holds never need
+	FixedLease    bool                      // its lease isn't renewed
+	MemberTimeout time.Duration             // how long one member may take to reply; 0 means no limit
+	Cancels       []context.CancelCauseFunc // called when the hold ends
+	Round         Round                     // the round that won it; nil for a multi lock
 
 	ctxOnce sync.Once
-	ctx     context.Context               // the hold's context
-	place   holdPlace                     // in composite.holds
-	outer   atomic.Pointer[compositeHold] // the hold that has it among its reentries, if any
+	ctx     context.Context      // the hold's context
+	place   holdPlace            // in Lock.holds
+	outer   atomic.Pointer[Hold] // the hold that has it among its reentries, if any
 
-	isWatched        atomic.Bool // it has a fixed lease, and its context was requested
-	ending           atomic.Bool // a caller has begun to release or detach it
+	IsWatched        atomic.Bool // it has a fixed lease, and its context was requested
+	Ending           atomic.Bool // a caller has begun to release or detach it
 	isUnlocked       atomic.Bool // its holder has called Unlock
-	releaseScheduled atomic.Bool // releaseExpired has scheduled its release
+	releaseScheduled atomic.Bool // ReleaseExpired has scheduled its release
 
-	mu        sync.Mutex // locked before the mutex of a member
-	members   []*Hold    // not empty; for a quorum it can grow until ending is set
-	terms     terms
-	reentries []*compositeHold // see composite_reentry.go; it is replaced, never modified
-	endErr    error            // the result of the release or the detach
+	Mu        sync.Mutex  // locked before the mutex of a member; it also guards the state of Round
+	Members   []hold.Impl // not empty; for a quorum it can grow until Ending is set
+	Terms     Terms
+	reentries []*Hold // see reentry.go; it is replaced, never modified
+	endErr    error   // the result of the release or the detach
 }
 
-// snapshot returns the current members. The caller must not modify the slice.
-func (g *compositeHold) snapshot() []*Hold {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.members
+// Round is the round that has won a quorum's hold. Its pending requests may still add members.
+type Round interface {
+	// IsRunning reports whether a request is pending.
+	IsRunning() bool
+	// Close stops admitting grants, and cancels the requests that have none.
+	Close()
+	// OnMajorityReleased reports that the release that began at start has returned for a majority of the members.
+	OnMajorityReleased(start time.Time)
+	// Wait blocks until all requests are done or ctx is done.
+	Wait(ctx context.Context)
 }
 
-// raise moves end, a field of g.terms, to at least d from now. It returns the members that the caller
+// Snapshot returns the current members. The caller must not modify the slice.
+func (g *Hold) Snapshot() []hold.Impl {
+	g.Mu.Lock()
+	defer g.Mu.Unlock()
+	return g.Members
+}
+
+// raise moves end, a field of g.Terms, to at least d from now. It returns the members that the caller
 // must update. Members that join later apply the new terms themselves.
-func (g *compositeHold) raise(end *time.Time, d time.Duration) []*Hold {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (g *Hold) raise(end *time.Time, d time.Duration) []hold.Impl {
+	g.Mu.Lock()
+	defer g.Mu.Unlock()
 	if t := time.Now().Add(min(d, lease.Max)); t.After(*end) {
 		*end = t
 	}
-	return g.members
+	return g.Members
 }
 
 // Name implements hold.Impl.
-func (g *compositeHold) Name() string { return g.composite.name }
+func (g *Hold) Name() string { return g.Lock.Name }
 
 // Context implements hold.Impl.
-func (g *compositeHold) Context() context.Context {
-	if g.fixedLease && !g.isWatched.Swap(true) {
-		for _, h := range g.snapshot() {
+func (g *Hold) Context() context.Context {
+	if g.FixedLease && !g.IsWatched.Swap(true) {
+		for _, h := range g.Snapshot() {
 			h.Context() // starts its checks
 		}
 	}
@@ -76,51 +89,52 @@ func (g *compositeHold) Context() context.Context {
 }
 
 // InnerContext implements hold.Impl.
-func (g *compositeHold) InnerContext() context.Context {
+func (g *Hold) InnerContext() context.Context {
 	g.ctxOnce.Do(func() {
-		g.ctx = g.newContext()
-		g.composite.holds.setInnerScope(g, owner.ScopeOf(g.ctx))
+		g.ctx = g.NewContext()
+		g.Lock.holds.setInnerScope(g, owner.ScopeOf(g.ctx))
 	})
 	return g.ctx
 }
 
 // Owner implements hold.Impl.
-func (g *compositeHold) Owner() string { return g.snapshot()[0].Owner() }
+func (g *Hold) Owner() string { return g.Snapshot()[0].Owner() }
 
 // HoldIDs implements hold.Impl.
-func (g *compositeHold) HoldIDs() (ids []uint64) {
-	for _, h := range g.snapshot() {
-		ids = append(ids, h.state().HoldIDs()...)
+func (g *Hold) HoldIDs() (ids []uint64) {
+	for _, h := range g.Snapshot() {
+		ids = append(ids, h.HoldIDs()...)
 	}
 	return ids
 }
 
 // Token implements hold.Impl.
-func (*compositeHold) Token() int64 { return 0 }
+func (*Hold) Token() int64 { return 0 }
 
 // ExpiresAt implements hold.Impl. The hold expires when fewer than the needed members are left.
-func (g *compositeHold) ExpiresAt() time.Time {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.expiresAtLocked()
+func (g *Hold) ExpiresAt() time.Time {
+	g.Mu.Lock()
+	defer g.Mu.Unlock()
+	return g.ExpiresAtLocked()
 }
 
-func (g *compositeHold) expiresAtLocked() time.Time {
-	ends := make([]time.Time, len(g.members))
-	for i, h := range g.members {
+// ExpiresAtLocked is ExpiresAt for a caller that has locked g.Mu.
+func (g *Hold) ExpiresAtLocked() time.Time {
+	ends := make([]time.Time, len(g.Members))
+	for i, h := range g.Members {
 		ends[i] = h.ExpiresAt()
 	}
 	slices.SortFunc(ends, func(a, b time.Time) int { return b.Compare(a) })
-	if end := ends[g.composite.need-1]; end.After(time.Now()) {
+	if end := ends[g.Lock.Need-1]; end.After(time.Now()) {
 		return end
 	}
 	return time.Time{}
 }
 
 // nextMemberExpiry returns when the first of the remaining members expires, or the zero time if none is left.
-func (g *compositeHold) nextMemberExpiry() (first time.Time) {
+func (g *Hold) nextMemberExpiry() (first time.Time) {
 	now := time.Now()
-	for _, h := range g.snapshot() {
+	for _, h := range g.Snapshot() {
 		if end := h.ExpiresAt(); end.After(now) && (first.IsZero() || end.Before(first)) {
 			first = end
 		}
@@ -129,30 +143,31 @@ func (g *compositeHold) nextMemberExpiry() (first time.Time) {
 }
 
 // FirstExpiry implements lease.SharedHolder. It is unknown while a member with an earlier expiry may still join.
-func (g *compositeHold) FirstExpiry() time.Time {
-	if g.round != nil && g.round.running.Load() > 0 {
+func (g *Hold) FirstExpiry() time.Time {
+	if g.Round != nil && g.Round.IsRunning() {
 		return time.Time{}
 	}
 	return g.nextMemberExpiry()
 }
 
-func isAlive(h *Hold) bool { return h.ExpiresAt().After(time.Now()) }
+// IsAlive reports whether h is still held.
+func IsAlive(h hold.Impl) bool { return h.ExpiresAt().After(time.Now()) }
 
 // allMembersEnded reports whether none of its members is held.
-func (g *compositeHold) allMembersEnded() bool { return !slices.ContainsFunc(g.snapshot(), isAlive) }
+func (g *Hold) allMembersEnded() bool { return !slices.ContainsFunc(g.Snapshot(), IsAlive) }
 
 // leaseExpired reports whether g has a fixed lease that has expired.
-func (g *compositeHold) leaseExpired() bool {
-	return g.fixedLease && errors.As(context.Cause(g.InnerContext()), new(*watchdog.RanOutError))
+func (g *Hold) leaseExpired() bool {
+	return g.FixedLease && errors.As(context.Cause(g.InnerContext()), new(*watchdog.RanOutError))
 }
 
-// remainingMargin returns the longest remaining safety margin among the members whose fixed lease has expired.
-func (g *compositeHold) remainingMargin() (remaining time.Duration) {
-	for _, h := range g.snapshot() {
-		if isAlive(h) {
+// RemainingMargin returns the longest remaining safety margin among the members whose fixed lease has expired.
+func (g *Hold) RemainingMargin() (remaining time.Duration) {
+	for _, h := range g.Snapshot() {
+		if IsAlive(h) {
 			continue
 		}
-		if ended, ok := errors.AsType[*errs.NotHeldError](h.state().EndedError()); ok && ended.Lease > 0 {
+		if ended, ok := errors.AsType[*errs.NotHeldError](h.EndedError()); ok && ended.Lease > 0 {
 			remaining = max(remaining, lease.Margin(ended.Lease)-ended.Ago)
 		}
 	}
@@ -160,7 +175,7 @@ func (g *compositeHold) remainingMargin() (remaining time.Duration) {
 }
 
 // discard releases the remaining members of a hold that has ended, unless another caller is doing so.
-func (g *compositeHold) discard(ctx context.Context) {
+func (g *Hold) discard(ctx context.Context) {
 	if g.claimEnd() == nil {
 		_ = g.endMembers(ctx, discardMember) // it reports the loss, which the hold's Unlock reports again
 	}
@@ -168,151 +183,151 @@ func (g *compositeHold) discard(ctx context.Context) {
 
 // discardMember releases a member unless it has ended. Unlocking an expired member would end its safety
 // margin, which only its holder may do.
-func discardMember(h *Hold, ctx context.Context) error {
-	err := h.state().EndedError()
+func discardMember(h hold.Impl, ctx context.Context) error {
+	err := h.EndedError()
 	if err == nil {
 		return h.Unlock(ctx)
 	}
-	if nested, ok := h.state().(*compositeHold); ok {
+	if nested, ok := h.(*Hold); ok {
 		nested.discard(ctx)
 	}
 	return err
 }
 
 // EndedError implements hold.Impl. It returns why too few members are held, or nil.
-func (g *compositeHold) EndedError() error {
+func (g *Hold) EndedError() error {
 	if !g.ExpiresAt().IsZero() {
 		return nil
 	}
 	var results []error
-	for _, h := range g.snapshot() {
-		if !isAlive(h) {
-			results = append(results, h.state().EndedError())
+	for _, h := range g.Snapshot() {
+		if !IsAlive(h) {
+			results = append(results, h.EndedError())
 		}
 	}
-	return lossFirst(results)
+	return LossFirst(results)
 }
 
 // claimEnd returns nil to the first caller, which must then end the hold. Later callers get an error.
-func (g *compositeHold) claimEnd() error {
-	if !g.ending.Swap(true) {
+func (g *Hold) claimEnd() error {
+	if !g.Ending.Swap(true) {
 		return nil
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	g.Mu.Lock()
+	defer g.Mu.Unlock()
 	return errs.HoldEnded(g.Name(), g.endErr)
 }
 
-// finish records the result of ending the hold, and removes the hold from its composite.
-func (g *compositeHold) finish(err error) {
-	g.mu.Lock()
+// Finish records the result of ending the hold, and removes the hold from its composite.
+func (g *Hold) Finish(err error) {
+	g.Mu.Lock()
 	g.endErr = err
-	g.mu.Unlock()
-	g.composite.holds.remove(g)
-	for _, cancel := range g.cancels {
+	g.Mu.Unlock()
+	g.Lock.holds.remove(g)
+	for _, cancel := range g.Cancels {
 		cancel(nil)
 	}
 }
 
 // Unlock implements hold.Impl.
-func (g *compositeHold) Unlock(ctx context.Context) error {
+func (g *Hold) Unlock(ctx context.Context) error {
 	g.isUnlocked.Store(true)
 	if err := g.claimEnd(); err != nil {
 		g.unlockLostMembers(ctx)
 		return err
 	}
-	g.composite.releaseExpired(ctx)
+	g.Lock.ReleaseExpired(ctx)
 	return g.release(ctx)
 }
 
 // unlockLostMembers unlocks the members that discard has left to the holder. Otherwise a later Unlock(ctx) would report their loss.
-func (g *compositeHold) unlockLostMembers(ctx context.Context) {
-	for _, h := range g.snapshot() {
-		if errors.Is(h.state().EndedError(), errs.ErrLost) {
+func (g *Hold) unlockLostMembers(ctx context.Context) {
+	for _, h := range g.Snapshot() {
+		if errors.Is(h.EndedError(), errs.ErrLost) {
 			_ = h.Unlock(ctx) // it returns that loss, which the caller reports
 		}
 	}
 }
 
 // release releases all members. The caller must have won claimEnd.
-func (g *compositeHold) release(ctx context.Context) error {
+func (g *Hold) release(ctx context.Context) error {
 	g.isUnlocked.Store(true)
-	return g.endMembers(ctx, (*Hold).Unlock)
+	return g.endMembers(ctx, hold.Impl.Unlock)
 }
 
 // endMembers calls end for all members concurrently, and finishes the hold.
-func (g *compositeHold) endMembers(ctx context.Context, end func(*Hold, context.Context) error) error {
+func (g *Hold) endMembers(ctx context.Context, end func(hold.Impl, context.Context) error) error {
 	g.passReentries()
-	if g.round != nil {
-		g.round.close()
+	if g.Round != nil {
+		g.Round.Close()
 	}
-	members := g.snapshot()
+	members := g.Snapshot()
 	start := time.Now()
 	var ended atomic.Int32
-	results := forEachDetached(ctx, g.memberTimeout, len(members), func(ctx context.Context, i int) error {
+	results := forEachDetached(ctx, g.MemberTimeout, len(members), func(ctx context.Context, i int) error {
 		err := end(members[i], ctx)
-		if r := g.round; r != nil {
-			if r.caller != nil && int(ended.Add(1)) == g.composite.need { // the next caller needn't wait for a slow server
-				r.caller.reportRelease(start)
+		if r := g.Round; r != nil {
+			if int(ended.Add(1)) == g.Lock.Need {
+				r.OnMajorityReleased(start)
 			}
-			r.wait(ctx) // for the requests that were just canceled
+			r.Wait(ctx) // for the requests that were just canceled
 		}
 		return err
 	})
-	err := quorumError(g.composite.need, results)
-	g.finish(err)
+	err := quorumError(g.Lock.Need, results)
+	g.Finish(err)
 	return err
 }
 
 // Extend implements hold.Impl.
-func (g *compositeHold) Extend(ctx context.Context, d time.Duration) error {
+func (g *Hold) Extend(ctx context.Context, d time.Duration) error {
 	if err := g.EndedError(); err != nil {
 		return err
 	}
-	ctx, cancel := withMemberTimeout(ctx, g.memberTimeout)
+	ctx, cancel := withMemberTimeout(ctx, g.MemberTimeout)
 	defer cancel()
-	members := g.snapshot()
+	members := g.Snapshot()
 	if ctx.Err() == nil { // otherwise nothing is sent, and the terms must not change
-		members = g.raise(&g.terms.leaseEnd, d)
+		members = g.raise(&g.Terms.LeaseEnd, d)
 	}
-	return quorumError(g.composite.need, forEach(len(members), func(i int) error { return members[i].extend(ctx, d) }))
+	return quorumError(g.Lock.Need, ForEach(len(members), func(i int) error { return Extend(ctx, members[i], d) }))
 }
 
 // ReserveFor implements hold.Impl.
-func (g *compositeHold) ReserveFor(d time.Duration) error {
-	members := g.raise(&g.terms.reservedUntil, d)
-	return quorumError(g.composite.need, forEach(len(members), func(i int) error { return members[i].state().ReserveFor(d) }))
+func (g *Hold) ReserveFor(d time.Duration) error {
+	members := g.raise(&g.Terms.ReservedUntil, d)
+	return quorumError(g.Lock.Need, ForEach(len(members), func(i int) error { return members[i].ReserveFor(d) }))
 }
 
 // SetLimit implements hold.Impl.
-func (g *compositeHold) SetLimit(limit hold.Limit) {
+func (g *Hold) SetLimit(limit hold.Limit) {
 	if !limit.IsSet() {
 		return
 	}
-	g.mu.Lock()
-	if g.terms.limit.Cap(limit.End).Equal(limit.End) {
-		g.terms.limit = limit
+	g.Mu.Lock()
+	if g.Terms.Limit.Cap(limit.End).Equal(limit.End) {
+		g.Terms.Limit = limit
 	}
-	members := g.members
-	g.mu.Unlock()
+	members := g.Members
+	g.Mu.Unlock()
 	for _, h := range members {
-		h.state().SetLimit(limit)
+		h.SetLimit(limit)
 	}
 }
 
 // CheckDetach implements hold.Impl.
-func (g *compositeHold) CheckDetach() error {
-	g.composite.releaseExpired(context.Background())
+func (g *Hold) CheckDetach() error {
+	g.Lock.ReleaseExpired(context.Background())
 	if err := g.EndedError(); err != nil {
 		return err
 	}
 	client, _, _ := strings.Cut(g.Owner(), ":")
-	for _, h := range g.snapshot() {
+	for _, h := range g.Snapshot() {
 		if !strings.HasPrefix(h.Owner(), client+":") {
 			return errs.Invalid("hold of %s can't be detached: its members belong to several clients, "+
 				"but only one client can resume a handle", errs.Quote(g.Name()))
 		}
-		if err := h.state().CheckDetach(); err != nil {
+		if err := h.CheckDetach(); err != nil {
 			return err
 		}
 	}
@@ -320,7 +335,7 @@ func (g *compositeHold) CheckDetach() error {
 }
 
 // Detach implements hold.Impl. It detaches all members and combines their handles into one.
-func (g *compositeHold) Detach() (string, error) {
+func (g *Hold) Detach() (string, error) {
 	if err := g.CheckDetach(); err != nil {
 		if g.EndedError() != nil {
 			g.discard(context.Background())
@@ -330,34 +345,34 @@ func (g *compositeHold) Detach() (string, error) {
 	if err := g.claimEnd(); err != nil {
 		return "", err
 	}
-	members := g.snapshot()
+	members := g.Snapshot()
 	handles := make([]string, len(members))
-	err := errors.Join(forEach(len(handles), func(i int) (err error) {
+	err := errors.Join(ForEach(len(handles), func(i int) (err error) {
 		handles[i], err = members[i].Detach()
 		return err
 	})...)
 	if err == nil {
-		g.finish(nil)
+		g.Finish(nil)
 		return hold.Handle{Kind: hold.MultiKind, Name: []byte(g.Name()), Members: handles}.String(), nil
 	}
-	undone := forEach(len(handles), func(i int) (err error) {
+	undone := ForEach(len(handles), func(i int) (err error) {
 		h := members[i]
 		if handles[i] != "" { // this member was detached; resume it in order to release it
-			if h, err = g.composite.resume(context.Background(), handles[i]); err != nil {
+			if h, err = g.Lock.Resume(context.Background(), handles[i]); err != nil {
 				return err
 			}
 		}
 		return h.Unlock(context.Background())
 	})
-	err = errors.Join(err, joinExcept(undone, errs.ErrNotHeld))
+	err = errors.Join(err, JoinExcept(undone, errs.ErrNotHeld))
 	err = fmt.Errorf("holdfast: detach %s: the hold has ended: %w", errs.Quote(g.Name()), err)
-	g.finish(err)
+	g.Finish(err)
 	return "", err
 }
 
 // RestoreHandle implements hold.Impl. It releases any member whose handle can't be restored, because
 // nobody else would.
-func (g *compositeHold) RestoreHandle(handle string) error {
+func (g *Hold) RestoreHandle(handle string) error {
 	parsed, err := hold.ParseHandle(handle)
 	if endErr := g.claimEnd(); endErr != nil {
 		return endErr
@@ -365,33 +380,33 @@ func (g *compositeHold) RestoreHandle(handle string) error {
 	if err != nil {
 		return err
 	}
-	err = errors.Join(forEach(len(g.members), func(i int) error {
-		err := g.members[i].state().RestoreHandle(parsed.Members[i])
+	err = errors.Join(ForEach(len(g.Members), func(i int) error {
+		err := g.Members[i].RestoreHandle(parsed.Members[i])
 		if err != nil {
-			if undoErr := g.members[i].Unlock(context.Background()); !errors.Is(undoErr, errs.ErrNotHeld) {
+			if undoErr := g.Members[i].Unlock(context.Background()); !errors.Is(undoErr, errs.ErrNotHeld) {
 				err = errors.Join(err, undoErr)
 			}
 		}
 		return err
 	})...)
-	g.finish(err)
+	g.Finish(err)
 	return err
 }
 
-// terms are the times that Extend, AtLeast and AtMost have set for a hold. A late member gets them before it joins.
-type terms struct {
-	leaseEnd      time.Time
-	reservedUntil time.Time
-	limit         hold.Limit
+// Terms are the times that Extend, AtLeast and AtMost have set for a hold. A late member gets them before it joins.
+type Terms struct {
+	LeaseEnd      time.Time
+	ReservedUntil time.Time
+	Limit         hold.Limit
 }
 
-// extend is Extend for a duration that this package has computed.
-func (h *Hold) extend(ctx context.Context, d time.Duration) error {
+// Extend validates ctx and d, and extends h, which may be any hold.
+func Extend(ctx context.Context, h hold.Impl, d time.Duration) error {
 	if ctx == nil {
 		return core.ErrNilContext("extend", h.Name())
 	}
 	if d <= 0 {
 		return errs.Invalid("extend %s by %v: the duration must be positive", errs.Quote(h.Name()), d)
 	}
-	return h.state().Extend(ctx, d)
+	return h.Extend(ctx, d)
 }

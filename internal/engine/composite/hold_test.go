@@ -1,4 +1,4 @@
-package rlock
+package composite
 
 import (
 	"context"
@@ -23,8 +23,8 @@ func (unresponsiveHold) Unlock(ctx context.Context) error {
 // The member decides how long a release waits once its context is done. The quorum adds no delay.
 func TestQuorumUnlockAddsNoDelayToACanceledContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		unresponsive := &Hold{unresponsiveHold{}}
-		g := &compositeHold{composite: &composite{need: 2}, members: []*Hold{unresponsive, unresponsive, unresponsive}, memberTimeout: memberTimeoutFor(time.Minute)}
+		unresponsive := unresponsiveHold{}
+		g := &Hold{Lock: &Lock{Need: 2}, Members: []hold.Impl{unresponsive, unresponsive, unresponsive}, MemberTimeout: 500 * time.Millisecond}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		start := time.Now()

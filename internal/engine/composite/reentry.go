@@ -1,10 +1,11 @@
-package rlock
+package composite
 
 import (
 	"errors"
 	"slices"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lock"
 	"github.com/holdfast-go/holdfast/internal/engine/owner"
 )
@@ -13,27 +14,27 @@ import (
 // Unlock(ctx), and that must not release the outer hold. So the outer hold remembers it until then.
 
 // addReentries records re-entries of g that can end before g.
-func (g *compositeHold) addReentries(inner ...*compositeHold) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.reentries = slices.DeleteFunc(slices.Concat(g.reentries, inner), func(h *compositeHold) bool { return h.isUnlocked.Load() })
+func (g *Hold) addReentries(inner ...*Hold) {
+	g.Mu.Lock()
+	defer g.Mu.Unlock()
+	g.reentries = slices.DeleteFunc(slices.Concat(g.reentries, inner), func(h *Hold) bool { return h.isUnlocked.Load() })
 	for _, h := range inner {
 		h.outer.Store(g)
 	}
 }
 
 // passReentries passes what g remembers to the hold around it, because g is ending.
-func (g *compositeHold) passReentries() {
-	g.mu.Lock()
+func (g *Hold) passReentries() {
+	g.Mu.Lock()
 	reentries := g.reentries
 	g.reentries = nil
-	g.mu.Unlock()
+	g.Mu.Unlock()
 	if len(reentries) == 0 {
 		return
 	}
 	outer := g.outer.Load()
 	if outer == nil {
-		outer = g.composite.holds.outerOf(g)
+		outer = g.Lock.holds.outerOf(g)
 	}
 	if outer == nil {
 		for _, h := range reentries {
@@ -42,17 +43,17 @@ func (g *compositeHold) passReentries() {
 		return
 	}
 	outer.addReentries(reentries...)
-	if outer.ending.Load() { // it may have passed on its own already
+	if outer.Ending.Load() { // it may have passed on its own already
 		outer.passReentries()
 	}
 }
 
 // takeLostReentry returns the latest and innermost lost re-entry of g that an Unlock in scope would have released, or nil.
 // No other call gets the same one.
-func (g *compositeHold) takeLostReentry(scope *owner.Scope) *compositeHold {
-	g.mu.Lock()
+func (g *Hold) takeLostReentry(scope *owner.Scope) *Hold {
+	g.Mu.Lock()
 	reentries := g.reentries
-	g.mu.Unlock()
+	g.Mu.Unlock()
 	for _, h := range slices.Backward(reentries) {
 		if h.isUnlocked.Load() || !errors.Is(h.EndedError(), errs.ErrLost) || h.isUnlockedLoss() {
 			continue
@@ -60,7 +61,7 @@ func (g *compositeHold) takeLostReentry(scope *owner.Scope) *compositeHold {
 		if inner := h.takeLostReentry(scope); inner != nil {
 			return inner
 		}
-		isMeant := owner.ScopeOf(h.parentCtx).Within(scope) || withoutOwner(scope).Within(owner.ScopeOf(h.InnerContext()))
+		isMeant := owner.ScopeOf(h.ParentCtx).Within(scope) || withoutOwner(scope).Within(owner.ScopeOf(h.InnerContext()))
 		if isMeant && !h.isUnlocked.Swap(true) {
 			return h
 		}
@@ -70,15 +71,15 @@ func (g *compositeHold) takeLostReentry(scope *owner.Scope) *compositeHold {
 
 // isUnlockedLoss reports whether all lost members of g have been unlocked, as through another MultiLock or QuorumLock.
 // One is not enough, because discard may unlock a member just as it expires.
-func (g *compositeHold) isUnlockedLoss() bool {
-	return !slices.ContainsFunc(g.snapshot(), func(member *Hold) bool {
-		if !errors.Is(member.state().EndedError(), errs.ErrLost) {
+func (g *Hold) isUnlockedLoss() bool {
+	return !slices.ContainsFunc(g.Snapshot(), func(member hold.Impl) bool {
+		if !errors.Is(member.EndedError(), errs.ErrLost) {
 			return false
 		}
-		switch h := member.state().(type) {
+		switch h := member.(type) {
 		case *lock.Hold:
 			return !h.IsUnlockedLoss()
-		case *compositeHold:
+		case *Hold:
 			return !h.isUnlocked.Load() && !h.isUnlockedLoss()
 		}
 		return true

@@ -1,4 +1,4 @@
-package rlock
+package composite
 
 import (
 	"cmp"
@@ -16,14 +16,14 @@ import (
 // by expiry. The zero value is empty.
 type holdSet struct {
 	mu      sync.Mutex // locked before the mutex of a hold
-	all     list.List  // of *compositeHold, oldest first, like the other lists
+	all     list.List  // of *Hold, oldest first, like the other lists
 	lastSeq uint64
 	pruneAt int // length of all at which ended holds are removed
 
-	nested map[owner.ID]*list.List     // the holds that were acquired within a scope
-	deep   list.List                   // the holds that are nested too deeply to be in nested
-	inner  map[owner.ID]*compositeHold // by the scope of the hold's context
-	due    dueHeap                     // the holds with a fixed lease
+	nested map[owner.ID]*list.List // the holds that were acquired within a scope
+	deep   list.List               // the holds that are nested too deeply to be in nested
+	inner  map[owner.ID]*Hold      // by the scope of the hold's context
+	due    dueHeap                 // the holds with a fixed lease
 }
 
 // maxIndexedDepth limits the entries that one hold has in holdSet.nested. Deeper holds are searched newest first,
@@ -43,8 +43,8 @@ type holdPlace struct {
 }
 
 // add adds a hold that has just been acquired.
-func (s *holdSet) add(g *compositeHold) {
-	scope := owner.ScopeOf(g.parentCtx)
+func (s *holdSet) add(g *Hold) {
+	scope := owner.ScopeOf(g.ParentCtx)
 	lineage, indexed := scope.Lineage(maxIndexedDepth)
 	s.mu.Lock()
 	s.pruneLocked()
@@ -66,7 +66,7 @@ func (s *holdSet) add(g *compositeHold) {
 		put(&s.inner, p.inner.ID(), g)
 	}
 	s.mu.Unlock()
-	if g.fixedLease {
+	if g.FixedLease {
 		s.checkAt(g, time.Time{}) // the next call finds out when it expires
 	}
 }
@@ -85,7 +85,7 @@ func (s *holdSet) pruneLocked() {
 		return
 	}
 	for e := s.all.Front(); e != nil; {
-		g := e.Value.(*compositeHold)
+		g := e.Value.(*Hold)
 		e = e.Next()
 		if g.allMembersEnded() {
 			s.removeLocked(g)
@@ -95,7 +95,7 @@ func (s *holdSet) pruneLocked() {
 }
 
 // setInnerScope records the scope of a hold's context.
-func (s *holdSet) setInnerScope(g *compositeHold, scope *owner.Scope) {
+func (s *holdSet) setInnerScope(g *Hold, scope *owner.Scope) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g.place.inner = scope
@@ -105,7 +105,7 @@ func (s *holdSet) setInnerScope(g *compositeHold, scope *owner.Scope) {
 }
 
 // remove removes a hold, if it is in the set.
-func (s *holdSet) remove(g *compositeHold) {
+func (s *holdSet) remove(g *Hold) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if g.place.seq > 0 {
@@ -113,7 +113,7 @@ func (s *holdSet) remove(g *compositeHold) {
 	}
 }
 
-func (s *holdSet) removeLocked(g *compositeHold) {
+func (s *holdSet) removeLocked(g *Hold) {
 	p := &g.place
 	s.all.Remove(p.inAll)
 	if p.inDeep != nil {
@@ -136,8 +136,8 @@ func (s *holdSet) removeLocked(g *compositeHold) {
 
 // unlockTargets yields the holds that Unlock may release for a call from scope, in order of preference: those
 // acquired within scope, and then those that enclose it, each newest first. The loop may change the set.
-func (s *holdSet) unlockTargets(scope *owner.Scope) iter.Seq[*compositeHold] {
-	return func(yield func(*compositeHold) bool) {
+func (s *holdSet) unlockTargets(scope *owner.Scope) iter.Seq[*Hold] {
+	return func(yield func(*Hold) bool) {
 		for _, find := range []finder{s.nestedInLocked, s.enclosingLocked} {
 			for g := range s.search(find, scope, ^uint64(0)) {
 				if !yield(g) {
@@ -149,15 +149,15 @@ func (s *holdSet) unlockTargets(scope *owner.Scope) iter.Seq[*compositeHold] {
 }
 
 // outerOf returns the hold that g has re-entered, or nil if there is none that is still held. It is older than g.
-func (s *holdSet) outerOf(g *compositeHold) *compositeHold {
-	scope := owner.ScopeOf(g.parentCtx)
+func (s *holdSet) outerOf(g *Hold) *Hold {
+	scope := owner.ScopeOf(g.ParentCtx)
 	s.mu.Lock()
 	seq := g.place.seq
 	s.mu.Unlock()
-	isHeld := func(outer *compositeHold) bool { return !outer.ending.Load() && !outer.ExpiresAt().IsZero() }
+	isHeld := func(outer *Hold) bool { return !outer.Ending.Load() && !outer.ExpiresAt().IsZero() }
 	if scope.Owner != nil { // first, because an owner re-enters its own latest hold
 		for outer := range s.search(s.nestedInLocked, scope, seq) {
-			if scope.Owner.Same(owner.From(outer.parentCtx)) && isHeld(outer) {
+			if scope.Owner.Same(owner.From(outer.ParentCtx)) && isHeld(outer) {
 				return outer
 			}
 		}
@@ -172,11 +172,11 @@ func (s *holdSet) outerOf(g *compositeHold) *compositeHold {
 
 // finder returns the newest hold that is related to scope in some way and has a sequence number below before. It
 // returns nil if there is none.
-type finder func(scope *owner.Scope, before uint64) *compositeHold
+type finder func(scope *owner.Scope, before uint64) *Hold
 
 // search yields all holds that find finds below a sequence number, newest first. It doesn't hold the mutex while the loop runs.
-func (s *holdSet) search(find finder, scope *owner.Scope, below uint64) iter.Seq[*compositeHold] {
-	return func(yield func(*compositeHold) bool) {
+func (s *holdSet) search(find finder, scope *owner.Scope, below uint64) iter.Seq[*Hold] {
+	return func(yield func(*Hold) bool) {
 		for before := below; ; {
 			s.mu.Lock()
 			g := find(scope, before)
@@ -190,22 +190,22 @@ func (s *holdSet) search(find finder, scope *owner.Scope, below uint64) iter.Seq
 }
 
 // nestedInLocked is the finder of the holds that were acquired within scope.
-func (s *holdSet) nestedInLocked(scope *owner.Scope, before uint64) (found *compositeHold) {
+func (s *holdSet) nestedInLocked(scope *owner.Scope, before uint64) (found *Hold) {
 	if indexed := s.nested[scope.ID()]; indexed != nil {
-		found = newest(indexed, 0, before, func(*compositeHold) bool { return true })
+		found = newest(indexed, 0, before, func(*Hold) bool { return true })
 	}
-	if g := newest(&s.deep, seqOf(found), before, func(g *compositeHold) bool { return g.place.scope.Within(scope) }); g != nil {
+	if g := newest(&s.deep, seqOf(found), before, func(g *Hold) bool { return g.place.scope.Within(scope) }); g != nil {
 		return g
 	}
 	return found
 }
 
 // enclosingLocked is the finder of the holds from whose context scope derives.
-func (s *holdSet) enclosingLocked(scope *owner.Scope, before uint64) (found *compositeHold) {
+func (s *holdSet) enclosingLocked(scope *owner.Scope, before uint64) (found *Hold) {
 	scope = withoutOwner(scope)
 	lineage, indexed := scope.Lineage(maxIndexedDepth)
 	if !indexed {
-		return newest(&s.all, 0, before, func(g *compositeHold) bool { return g.place.inner != nil && scope.Within(g.place.inner) })
+		return newest(&s.all, 0, before, func(g *Hold) bool { return g.place.inner != nil && scope.Within(g.place.inner) })
 	}
 	for _, id := range lineage {
 		if g := s.inner[id]; seqOf(g) > seqOf(found) && seqOf(g) < before {
@@ -216,9 +216,9 @@ func (s *holdSet) enclosingLocked(scope *owner.Scope, before uint64) (found *com
 }
 
 // newest returns the last matching hold of a list with a sequence number between after and before, or nil.
-func newest(holds *list.List, after, before uint64, matches func(*compositeHold) bool) *compositeHold {
+func newest(holds *list.List, after, before uint64, matches func(*Hold) bool) *Hold {
 	for e := holds.Back(); e != nil; e = e.Prev() {
-		switch g := e.Value.(*compositeHold); {
+		switch g := e.Value.(*Hold); {
 		case g.place.seq <= after:
 			return nil
 		case g.place.seq < before && matches(g):
@@ -229,7 +229,7 @@ func newest(holds *list.List, after, before uint64, matches func(*compositeHold)
 }
 
 // seqOf returns the sequence number of g, or 0 if g is nil.
-func seqOf(g *compositeHold) uint64 {
+func seqOf(g *Hold) uint64 {
 	if g == nil {
 		return 0
 	}
@@ -237,7 +237,7 @@ func seqOf(g *compositeHold) uint64 {
 }
 
 // checkAt makes takeDue return g from the given time on.
-func (s *holdSet) checkAt(g *compositeHold, at time.Time) {
+func (s *holdSet) checkAt(g *Hold, at time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if g.place.seq > 0 && g.place.dueIndex == 0 {
@@ -247,7 +247,7 @@ func (s *holdSet) checkAt(g *compositeHold, at time.Time) {
 }
 
 // takeDue returns the holds whose time to be checked has come, oldest first, and cancels their checks.
-func (s *holdSet) takeDue(now time.Time) (due []*compositeHold) {
+func (s *holdSet) takeDue(now time.Time) (due []*Hold) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for len(s.due) > 0 {
@@ -255,14 +255,14 @@ func (s *holdSet) takeDue(now time.Time) (due []*compositeHold) {
 		if now.Before(at) && now.Before(at.Round(0)) { // the monotonic clock stops during a suspension
 			break
 		}
-		due = append(due, heap.Pop(&s.due).(*compositeHold))
+		due = append(due, heap.Pop(&s.due).(*Hold))
 	}
-	slices.SortFunc(due, func(a, b *compositeHold) int { return cmp.Compare(a.place.seq, b.place.seq) })
+	slices.SortFunc(due, func(a, b *Hold) int { return cmp.Compare(a.place.seq, b.place.seq) })
 	return due
 }
 
 // dueHeap implements heap.Interface. It orders holds by holdPlace.dueAt.
-type dueHeap []*compositeHold
+type dueHeap []*Hold
 
 func (h dueHeap) Len() int           { return len(h) }
 func (h dueHeap) Less(i, j int) bool { return h[i].place.dueAt.Before(h[j].place.dueAt) }
@@ -273,7 +273,7 @@ func (h dueHeap) Swap(i, j int) {
 }
 
 func (h *dueHeap) Push(x any) {
-	g := x.(*compositeHold)
+	g := x.(*Hold)
 	*h = append(*h, g)
 	g.place.dueIndex = len(*h)
 }

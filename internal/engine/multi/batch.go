@@ -1,4 +1,4 @@
-package rlock
+package multi
 
 import (
 	"cmp"
@@ -7,27 +7,22 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/internal/base/task"
+	"github.com/holdfast-go/holdfast/internal/engine/composite"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lock"
 )
 
 // A batch is the members that a round tries in one round trip, as their indexes.
 
-const (
-	// maxBatch limits the attempts that one call has in flight, and so the work that a busy member wastes. They all must get
-	// their reply within the command timeout.
-	maxBatch = 64
-	// maxUnbatchedTry is the most members, over all levels, that a call that doesn't wait tries one at a time. It then
-	// takes no member after a busy one, so that of two racing calls one succeeds, unless multi locks are nested. With more
-	// members, a short lease could expire during the call.
-	maxUnbatchedTry = 16
-)
+// maxBatch limits the attempts that one call has in flight, and so the work that a busy member wastes. They all must get
+// their reply within the command timeout.
+const maxBatch = 64
 
 // batches returns the members other than the lead. A call that keeps failing would waste most of a batch, so it gets batches
 // of one.
 func (r *multiRound) batches() (batches [][]int) {
 	size := maxBatch
-	if r.history.rounds >= 2 || !r.call.opts.KeepsBatches {
+	if r.history.rounds >= 2 || !r.call.Opts.KeepsBatches {
 		size = 1
 	}
 	isOpen := false // the last batch can take another member
@@ -35,19 +30,19 @@ func (r *multiRound) batches() (batches [][]int) {
 		switch {
 		case i == r.lead:
 			continue
-		case isOpen && m.isBatched && len(batches[len(batches)-1]) < size:
+		case isOpen && m.IsBatched && len(batches[len(batches)-1]) < size:
 			batches[len(batches)-1] = append(batches[len(batches)-1], i)
 		default:
 			batches = append(batches, []int{i})
 		}
-		isOpen = m.isBatched
+		isOpen = m.IsBatched
 	}
 	return batches
 }
 
 func (r *multiRound) roundTripOf(batch []int) (slowest time.Duration) {
 	for _, i := range batch {
-		slowest = max(slowest, r.members[i].roundTrip())
+		slowest = max(slowest, r.members[i].RoundTrip())
 	}
 	return slowest
 }
@@ -56,26 +51,26 @@ func (r *multiRound) roundTripOf(batch []int) (slowest time.Duration) {
 //
 // If a member is busy, its holder may be a call whose own batch has failed, and which releases the member during this round
 // trip. So the round gives up the later members, and tries them again one at a time.
-func (r *multiRound) tryBatch(batch []int) (failed *member, err error) {
+func (r *multiRound) tryBatch(batch []int) (failed *composite.Member, err error) {
 	if len(batch) > 1 {
 		n, err := r.tryAtOnce(batch)
 		if err == nil {
 			return nil, nil
 		}
 		failed = &r.members[batch[n]]
-		if failed.index < r.lead || !errors.Is(err, errs.ErrNotAcquired) { // a round that is out of order gives way
+		if failed.Index < r.lead || !errors.Is(err, errs.ErrNotAcquired) { // a round that is out of order gives way
 			return failed, err
 		}
 		start := time.Now()
 		retryAt := start.Add(r.roundTripOf(batch))
-		if undoErr := r.undo(r.holds[failed.index:]); undoErr != nil {
+		if undoErr := r.undo(r.holds[failed.Index:]); undoErr != nil {
 			return failed, undoErr
 		}
 		if time.Since(start) >= maxPatience { // Redis may hang, and the earlier members have been held for long enough
 			return failed, err
 		}
-		if !r.call.waits {
-			task.Sleep(time.Until(retryAt), r.call.ctx.Done())
+		if !r.call.Waits {
+			task.Sleep(time.Until(retryAt), r.call.Ctx.Done())
 		}
 		batch = batch[n:]
 	}
@@ -90,12 +85,12 @@ func (r *multiRound) tryBatch(batch []int) (failed *member, err error) {
 // tryAtOnce makes one attempt for each member of a batch. It returns how many precede the first that failed, and that one's
 // error. The holds after it are in r.holds, but no later hold is nested in them.
 func (r *multiRound) tryAtOnce(batch []int) (acquired int, firstErr error) {
-	ctx := nestedContext(r.call.ctx, r.last)
-	opts := append(r.call.memberOpts, hold.Continues) // it has no spare capacity
+	ctx := nestedContext(r.call.Ctx, r.last)
+	opts := append(r.call.MemberOpts, hold.Continues) // it has no spare capacity
 	calls := make([]lock.Call, len(batch))
 	for n, i := range batch {
 		defer calls[n].Close(ctx)
-		if !calls[n].BeginTry(ctx, r.members[i].core(), opts...) {
+		if !calls[n].BeginTry(ctx, r.members[i].Core(), opts...) {
 			batch = batch[:n+1]
 			break
 		}
@@ -115,7 +110,7 @@ func (r *multiRound) tryAtOnce(batch []int) (acquired int, firstErr error) {
 }
 
 // finishAttempt waits for the result of the attempt for member i.
-func (r *multiRound) finishAttempt(i int, call *lock.Call) (*Hold, error) {
+func (r *multiRound) finishAttempt(i int, call *lock.Call) (hold.Impl, error) {
 	defer r.reportAttempt(i)()
-	return asHold(call.Finish(nestedContext(r.call.ctx, r.last)))
+	return call.Finish(nestedContext(r.call.Ctx, r.last))
 }

@@ -1,8 +1,8 @@
-package rlock
+package multi
 
 import (
 	"context"
-	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/engine/composite"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
@@ -19,24 +20,27 @@ const roundTrip = 60 * time.Millisecond // to a distant server
 
 // distantLock is a custom Locker on a distant server.
 type distantLock struct {
-	Locker
+	composite.Locker
 	name string
 	free chan struct{} // one slot
 }
 
 func (l *distantLock) Name() string { return l.name }
 
-func (l *distantLock) Lock(ctx context.Context, _ ...Option) (*Hold, error) {
+func (l *distantLock) acquire(ctx context.Context, _ composite.Locker, blocks bool, _ []hold.Option) (hold.Impl, error) {
+	if !blocks {
+		return l.tryLock(ctx)
+	}
 	<-l.free
 	time.Sleep(roundTrip)
-	return &Hold{&distantHold{ctx: ctx, lock: l}}, nil
+	return &distantHold{ctx: ctx, lock: l}, nil
 }
 
-func (l *distantLock) TryLock(ctx context.Context, _ ...Option) (*Hold, error) {
+func (l *distantLock) tryLock(ctx context.Context) (hold.Impl, error) {
 	select {
 	case <-l.free:
 		time.Sleep(roundTrip)
-		return &Hold{&distantHold{ctx: ctx, lock: l}}, nil
+		return &distantHold{ctx: ctx, lock: l}, nil
 	default:
 		return nil, &errs.NotAcquiredError{Name: l.name, Remaining: time.Second}
 	}
@@ -64,22 +68,21 @@ func TestMultiLocksDontLivelockOnADistantServer(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		members := make([]Locker, 2)
+		members := make([]composite.Member, 2)
 		for i, name := range []string{"a", "b"} {
 			l := &distantLock{name: name, free: make(chan struct{}, 1)}
 			l.free <- struct{}{}
-			members[i] = l
+			members[i] = composite.Member{Locker: l, Acquire: l.acquire, IsCustom: true}
 		}
-		resume := func(context.Context, string, ...Option) (*Hold, error) { return nil, errors.ErrUnsupported }
 		const calls = 5000
 		waits := make(chan time.Duration, 2*calls)
 		var all errgroup.Group
 		for range 2 {
-			l := Factory{}.MultiLock(resume, members...)
+			l := Make(new(composite.Lock), slices.Clone(members), nil)
 			all.Go(func() error {
 				for range calls {
 					start := time.Now()
-					h, err := l.Lock(t.Context())
+					h, err := l.Call(t.Context(), "multi", nil, true, l.Acquire)
 					if err != nil {
 						return err
 					}
@@ -94,7 +97,7 @@ func TestMultiLocksDontLivelockOnADistantServer(t *testing.T) {
 		all.Go(func() error { // a multi lock that finds b busy waits for it, and so acquires it first
 			for range calls / 50 {
 				time.Sleep(50 * roundTrip)
-				h, err := members[1].Lock(t.Context())
+				h, err := members[1].Acquire(t.Context(), members[1].Locker, true, nil)
 				if err != nil {
 					return err
 				}
@@ -118,8 +121,8 @@ func TestMultiLocksDontLivelockOnADistantServer(t *testing.T) {
 // held members.
 func TestMultiLockBackoffGrowsWithTimeHeld(t *testing.T) {
 	nothing := &multiRound{}
-	some := &multiRound{last: &Hold{}, since: time.Now().Add(-roundTrip)}
-	hour := &multiRound{last: &Hold{}, since: time.Now().Add(-time.Hour)}
+	some := &multiRound{last: &distantHold{}, since: time.Now().Add(-roundTrip)}
+	hour := &multiRound{last: &distantHold{}, since: time.Now().Add(-time.Hour)}
 	require.Equal(t, 2*minMultiBackoff, nothing.backoff().First)
 	require.Equal(t, 8*minMultiBackoff, nothing.backoff().Max)
 	require.GreaterOrEqual(t, some.backoff().First, 2*roundTrip)

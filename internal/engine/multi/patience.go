@@ -1,4 +1,4 @@
-package rlock
+package multi
 
 import (
 	"cmp"
@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/engine/composite"
 )
 
 // A patient round waits for a busy member while it holds the earlier ones, which delays their other callers. Many calls can
@@ -45,13 +46,13 @@ func (h *multiHistory) tookTurn(member int, d time.Duration) {
 //
 // Usually a round waits for the member that has failed. After two rounds, every other one is patient. But the call must first
 // have had a turn at each member that it has found busy, so that it holds nothing while one of them is held for minutes.
-func (h *multiHistory) planAfter(failed *member) roundPlan {
+func (h *multiHistory) planAfter(failed *composite.Member) roundPlan {
 	mayBePatient := h.rounds >= 2 && h.rounds%2 == 0
 	switch {
 	case !mayBePatient && failed == nil:
 		return roundPlan{}
 	case !mayBePatient:
-		return roundPlan{lead: failed.index, awaitsLead: true}
+		return roundPlan{lead: failed.Index, awaitsLead: true}
 	}
 	for member, turn := range h.turns {
 		if turn == 0 || turn > maxPatience {
@@ -66,16 +67,16 @@ func (r *multiRound) patienceFor(i int) time.Duration {
 	if !r.isPatient {
 		return 0
 	}
-	if core := r.members[i].core(); core != nil && core.IsPatiencePaused() {
+	if core := r.members[i].Core(); core != nil && core.IsPatiencePaused() {
 		return 0
 	}
 	total := min(r.since.Sub(r.history.start), maxPatience)
-	if r.call.opts.LeaseSet {
-		total = min(total, r.call.opts.Lease/3)
+	if r.call.Opts.LeaseSet {
+		total = min(total, r.call.Opts.Lease/3)
 	}
 	left := min(total-time.Since(r.since), turnsOfPatience*r.history.turns[i])
-	if !r.call.deadline.IsZero() {
-		left = min(left, time.Until(r.call.deadline))
+	if !r.call.Deadline.IsZero() {
+		left = min(left, time.Until(r.call.Deadline))
 	}
 	return left
 }
@@ -91,11 +92,11 @@ func (w *patientWait) noteBusy(busy *errs.NotAcquiredError) { w.holder = busy.Ho
 // pauseIfFutile pauses the client's patience with m if one holder has kept it for the whole wait, which ended with err. That
 // holder may be waiting for a member of this round, because it nests the locks in another order. More such waits would stall
 // them all. The holds of one time slice can share a holder ID, so a wait within one slice may count as futile too.
-func (r *multiRound) pauseIfFutile(m member, w *patientWait, err error) {
+func (r *multiRound) pauseIfFutile(m composite.Member, w *patientWait, err error) {
 	waited := time.Since(w.start)
 	isFutile := errors.Is(err, errs.ErrNotAcquired) && cmp.Or(errs.HolderIn(err), w.holder) == w.holder
-	wasCutShort := r.call.deadlinePassed() || waited < w.start.Sub(r.since) // earlier members have used most of the patience
-	if isFutile && !wasCutShort && m.core() != nil {
-		m.core().PausePatience(pauseFactor * waited)
+	wasCutShort := r.call.DeadlinePassed() || waited < w.start.Sub(r.since) // earlier members have used most of the patience
+	if isFutile && !wasCutShort && m.Core() != nil {
+		m.Core().PausePatience(pauseFactor * waited)
 	}
 }

@@ -1,7 +1,19 @@
-package rlock
+package multi
 
-// ResumeMulti resumes the detached hold of a MultiLock by calling resume for each member.
-func (f Factory) ResumeMulti(ctx context.Context, handle string, resume resumeFunc, opts ...Option) (*Hold, error) {
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/engine/composite"
+	"github.com/holdfast-go/holdfast/internal/engine/core"
+	"github.com/holdfast-go/holdfast/internal/engine/hold"
+)
+
+// Resume resumes the detached hold of a multi lock by calling resume for each member.
+func Resume(ctx context.Context, svc *core.Services, handle string, resume composite.ResumeFunc, opts ...hold.Option) (hold.Impl, error) {
 	parsed, err := hold.ParseHandle(handle)
 	if err != nil {
 		return nil, err
@@ -11,22 +23,22 @@ func (f Factory) ResumeMulti(ctx context.Context, handle string, resume resumeFu
 	if err != nil {
 		return nil, err
 	}
-	f.Services.Setup.CheckOptions(&o)
+	svc.Setup.CheckOptions(&o)
 	opts = o.ForMember()
 	handle = strings.Clone(handle) // the undo outlives the call
-	unlockHandle, err := f.Services.LockHandle(ctx, "resume", name, handle)
+	unlockHandle, err := svc.LockHandle(ctx, "resume", name, handle)
 	if err != nil {
 		return nil, err
 	}
-	l := &composite{name: name, need: len(parsed.Members), resume: resume}
-	g := &compositeHold{composite: l, parentCtx: ctx, fixedLease: o.LeaseSet}
-	var last *Hold
+	l := &composite.Lock{Name: name, Need: len(parsed.Members), Resume: resume}
+	g := &composite.Hold{Lock: l, ParentCtx: ctx, FixedLease: o.LeaseSet}
+	var last hold.Impl
 	var lost error
 	for _, memberHandle := range parsed.Members {
 		h, err := resume(nestedContext(ctx, last), memberHandle, opts...)
 		switch {
 		case err == nil:
-			g.members = append(g.members, h)
+			g.Members = append(g.Members, h)
 			last = h
 		case errors.Is(err, errs.ErrNotHeld):
 			lost = err // resume the other members only to release them
@@ -37,14 +49,14 @@ func (f Factory) ResumeMulti(ctx context.Context, handle string, resume resumeFu
 				if lost == nil {
 					err = g.RestoreHandle(handle)
 				} else {
-					err = errors.Join(releaseAll(context.Background(), g.members)...)
+					err = errors.Join(composite.ReleaseAll(context.Background(), g.Members)...)
 				}
 				if err != nil {
-					f.Services.Log.Warn("holdfast: resume failed and could not be undone; the handle is no longer valid",
+					svc.Log.Warn("holdfast: resume failed and could not be undone; the handle is no longer valid",
 						"name", name, "cause", err)
 				}
 			}
-			if !f.Services.Tasks.Go(undo) {
+			if !svc.Tasks.Go(undo) {
 				undo()
 			}
 			return nil, errors.Join(err, lost)
@@ -52,9 +64,9 @@ func (f Factory) ResumeMulti(ctx context.Context, handle string, resume resumeFu
 	}
 	defer unlockHandle()
 	if lost != nil {
-		releaseErr := errors.Join(releaseAll(ctx, g.members)...)
+		releaseErr := errors.Join(composite.ReleaseAll(ctx, g.Members)...)
 		return nil, errors.Join(fmt.Errorf("holdfast: resume %s: %w", errs.Quote(name), lost), releaseErr)
 	}
-	g.newContext = last.innerContext
-	return l.register(g, o), nil
+	g.NewContext = last.InnerContext
+	return l.Register(g, o), nil
 }

@@ -1,4 +1,4 @@
-package rlock
+package multi
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/internal/base/task"
+	"github.com/holdfast-go/holdfast/internal/engine/composite"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lease"
 	"github.com/holdfast-go/holdfast/internal/engine/owner"
@@ -19,24 +20,25 @@ import (
 type roundPlan struct {
 	lead       int  // index of a member
 	awaitsLead bool // for as long as the call may wait
-	isPatient  bool // see multi_patience.go
+	isPatient  bool // see patience.go
 }
 
 // multiRound is one attempt of a call to acquire all members.
 type multiRound struct {
 	roundPlan
-	call    compositeCall
-	members []member
+	call    composite.Call
+	lock    *Lock
+	members []composite.Member // of the lock
 	history *multiHistory
 
-	holds []*Hold   // indexed like members; nil if not acquired
-	last  *Hold     // the latest hold, which is nested in all others
-	since time.Time // when the lead was acquired
+	holds []hold.Impl // indexed like members; nil if not acquired
+	last  hold.Impl   // the latest hold, which is nested in all others
+	since time.Time   // when the lead was acquired
 }
 
 // run acquires all members. On error it also returns the member that couldn't be acquired, or nil if an acquired member has
 // ended too early. The caller must then undo r.holds.
-func (r *multiRound) run() (failed *member, err error) {
+func (r *multiRound) run() (failed *composite.Member, err error) {
 	hasReturned := false
 	defer func() {
 		if !hasReturned { // a Backoff has panicked, or an observer has called runtime.Goexit
@@ -50,8 +52,8 @@ func (r *multiRound) run() (failed *member, err error) {
 	}
 	if err == nil {
 		failed, err = nil, r.finish()
-	} else if r.last != nil && r.call.ctx.Err() == nil && r.last.innerContext().Err() != nil { // that has canceled the attempt
-		failed, err = nil, context.Cause(r.last.innerContext())
+	} else if r.last != nil && r.call.Ctx.Err() == nil && r.last.InnerContext().Err() != nil { // that has canceled the attempt
+		failed, err = nil, context.Cause(r.last.InnerContext())
 	}
 	hasReturned = true
 	return failed, err
@@ -63,7 +65,7 @@ func (r *multiRound) acquireLead(batches [][]int) error {
 		return r.try(r.lead)
 	}
 	start := time.Now()
-	h, err := r.call.usedBy(r.useBy(batches)).acquireMember(r.call.ctx, r.members[r.lead], true)
+	h, err := r.call.UsedBy(r.useBy(batches)).AcquireMember(r.call.Ctx, r.members[r.lead], true)
 	if err == nil {
 		r.history.tookTurn(r.lead, max(time.Since(start), 1))
 	}
@@ -73,7 +75,7 @@ func (r *multiRound) acquireLead(batches [][]int) error {
 // useBy returns when a grant of the lead stops being of use: each batch takes a round trip before the context's deadline. At
 // least half of the time is left for waiting. The result is zero if there is no deadline.
 func (r *multiRound) useBy(batches [][]int) time.Time {
-	deadline, ok := r.call.ctx.Deadline()
+	deadline, ok := r.call.Ctx.Deadline()
 	if !ok {
 		return time.Time{}
 	}
@@ -93,20 +95,20 @@ func (r *multiRound) try(i int) error {
 	defer r.reportAttempt(i)()
 	m := r.members[i]
 	call := r.call
-	how := memberWait{tryFirst: true}
+	how := composite.MemberWait{TryFirst: true}
 	if r.last != nil {
-		call.memberOpts = slices.Clip(append(call.memberOpts, hold.Continues, hold.Unreported))
-		if r.call.waits && i > r.lead && m.core() != nil {
-			how.wait = max(briefWaitRoundTrips*m.roundTrip(), minMultiBackoff)
+		call.MemberOpts = slices.Clip(append(call.MemberOpts, hold.Continues, hold.Unreported))
+		if r.call.Waits && i > r.lead && m.Core() != nil {
+			how.Wait = max(briefWaitRoundTrips*m.RoundTrip(), minMultiBackoff)
 		}
 	}
 	var patient *patientWait
-	if wait := r.patienceFor(i); wait > how.wait {
+	if wait := r.patienceFor(i); wait > how.Wait {
 		patient = &patientWait{start: time.Now()}
-		how.wait = wait
-		how.onBusy = patient.noteBusy
+		how.Wait = wait
+		how.OnBusy = patient.noteBusy
 	}
-	h, err := call.tryMember(nestedContext(r.call.ctx, r.last), m, how)
+	h, err := call.TryMember(nestedContext(r.call.Ctx, r.last), m, how)
 	if patient != nil {
 		r.pauseIfFutile(m, patient, err)
 	}
@@ -122,24 +124,24 @@ func (r *multiRound) finish() error {
 		return err
 	}
 	for _, h := range r.holds {
-		if !isAlive(h) {
-			return cmp.Or(context.Cause(h.innerContext()), errs.ErrLost)
+		if !composite.IsAlive(h) {
+			return cmp.Or(context.Cause(h.InnerContext()), errs.ErrLost)
 		}
 	}
 	return nil
 }
 
 // undo releases the holds in a part of r.holds, and removes them.
-func (r *multiRound) undo(holds []*Hold) error {
+func (r *multiRound) undo(holds []hold.Impl) error {
 	defer clear(holds)
-	return r.call.undo(slices.DeleteFunc(holds, func(h *Hold) bool { return h == nil })...)
+	return r.call.Undo(slices.DeleteFunc(holds, func(h hold.Impl) bool { return h == nil })...)
 }
 
 // briefWaitRoundTrips covers a release in flight, a subscription and an acquire.
 const briefWaitRoundTrips = 4
 
 // add records the result of acquiring member i, and returns its error.
-func (r *multiRound) add(i int, h *Hold, err error) error {
+func (r *multiRound) add(i int, h hold.Impl, err error) error {
 	if err != nil {
 		return err
 	}
@@ -153,26 +155,28 @@ func (r *multiRound) add(i int, h *Hold, err error) error {
 
 // nestedContext returns the context with which to acquire a lock nested in h, which was acquired with
 // ctx. If h is nil, that is ctx. An explicit owner is preserved, so that it can re-enter every member.
-func nestedContext(ctx context.Context, h *Hold) context.Context {
+func nestedContext(ctx context.Context, h hold.Impl) context.Context {
 	if h == nil {
 		return ctx
 	}
 	if t := owner.From(ctx); t != nil {
-		return owner.WithInner(h.innerContext(), t)
+		return owner.WithInner(h.InnerContext(), t)
 	}
-	return h.innerContext()
+	return h.InnerContext()
 }
 
 // alignLeases extends the fixed leases of earlier members to the latest expiry, so that the
 // lease counts from the end of the acquisition.
 func (r *multiRound) alignLeases() error {
-	if !r.call.opts.LeaseSet {
+	if !r.call.Opts.LeaseSet {
 		return nil
 	}
-	end := slices.MaxFunc(r.holds, func(g, h *Hold) int { return g.ExpiresAt().Compare(h.ExpiresAt()) }).ExpiresAt()
-	margin := lease.Margin(r.call.opts.Lease)
-	older := slices.DeleteFunc(slices.Clone(r.holds), func(h *Hold) bool { return end.Sub(h.ExpiresAt()) <= margin })
-	return lossFirst(forEach(len(older), func(i int) error { return older[i].extend(r.call.ctx, time.Until(end)+margin) }))
+	end := slices.MaxFunc(r.holds, func(g, h hold.Impl) int { return g.ExpiresAt().Compare(h.ExpiresAt()) }).ExpiresAt()
+	margin := lease.Margin(r.call.Opts.Lease)
+	older := slices.DeleteFunc(slices.Clone(r.holds), func(h hold.Impl) bool { return end.Sub(h.ExpiresAt()) <= margin })
+	return composite.LossFirst(composite.ForEach(len(older), func(i int) error {
+		return composite.Extend(r.call.Ctx, older[i], time.Until(end)+margin)
+	}))
 }
 
 // Bounds for the backoff between the rounds of a multi lock.

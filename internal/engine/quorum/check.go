@@ -1,4 +1,4 @@
-package rlock
+package quorum
 
 import (
 	"context"
@@ -21,8 +21,8 @@ const maxCheckPause = 5 * time.Second
 // The pause leaves the call time to get the lock elsewhere.
 func (c *quorumCall) checkPause(start time.Time) time.Duration {
 	pause := min(time.Since(start)/2, maxCheckPause)
-	deadline, _ := c.ctx.Deadline()
-	if end := task.Sooner(deadline, c.deadline); !end.IsZero() {
+	deadline, _ := c.Ctx.Deadline()
+	if end := task.Sooner(deadline, c.Deadline); !end.IsZero() {
 		pause = min(pause, time.Until(end)/2-maxCheckInterval)
 	}
 	return pause
@@ -44,7 +44,7 @@ type gateCheck struct {
 }
 
 // checkGate makes the check that follows last. It returns an error if the gate doesn't answer.
-func (l *QuorumLock) checkGate(ctx context.Context, last gateCheck) (gateCheck, error) {
+func (l *Lock) checkGate(ctx context.Context, last gateCheck) (gateCheck, error) {
 	if last.witness.holder != "" {
 		if seen, err := l.look(ctx, last.witness.index); err != nil || seen == last.witness {
 			return last, err
@@ -62,14 +62,14 @@ func (l *QuorumLock) checkGate(ctx context.Context, last gateCheck) (gateCheck, 
 }
 
 // look reads the holder of member i.
-func (l *QuorumLock) look(ctx context.Context, i int) (sighting, error) {
-	holder, err := l.members[i].core().Holder(ctx)
+func (l *Lock) look(ctx context.Context, i int) (sighting, error) {
+	holder, err := l.Members[i].Core().Holder(ctx)
 	return sighting{i, holder}, err
 }
 
 // findWitness reports whether the holder of the gate has a majority. It also returns a second member with the same
 // holder, unless the gate alone is a majority. It returns as soon as the result is decided.
-func (l *QuorumLock) findWitness(ctx context.Context, gate sighting) (witness sighting, ok bool) {
+func (l *Lock) findWitness(ctx context.Context, gate sighting) (witness sighting, ok bool) {
 	others := slices.DeleteFunc(slices.Clone(l.gates), func(i int) bool { return i == gate.index })
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -88,14 +88,14 @@ func (l *QuorumLock) findWitness(ctx context.Context, gate sighting) (witness si
 			held++
 		}
 		missing := len(others) - n - 1
-		if isDecided = held >= l.need || held+missing < l.need; isDecided {
+		if isDecided = held >= l.Need || held+missing < l.Need; isDecided {
 			cancel()
 		}
 	}
-	return witness, held >= l.need
+	return witness, held >= l.Need
 }
 
 // isOtherProcess reports whether the holder of a member belongs to another client than the member does.
-func (l *QuorumLock) isOtherProcess(s sighting) bool {
-	return s.holder != "" && !strings.HasPrefix(s.holder, l.members[s.index].site.Client+":")
+func (l *Lock) isOtherProcess(s sighting) bool {
+	return s.holder != "" && !strings.HasPrefix(s.holder, l.Members[s.index].Site.Client+":")
 }

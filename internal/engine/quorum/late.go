@@ -1,4 +1,4 @@
-package rlock
+package quorum
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/engine/composite"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lease"
 	"github.com/holdfast-go/holdfast/internal/engine/owner"
@@ -20,50 +21,50 @@ import (
 // never returns, so the majority has then been held without interruption. Otherwise another caller
 // could have held the lock in between, and the late grant would hide that.
 
-// apply gives h the terms.
-func (t terms) apply(ctx context.Context, h *Hold) error {
-	h.state().SetLimit(t.limit)
-	if d := time.Until(t.leaseEnd); d > 0 {
-		if err := h.extend(ctx, d); err != nil {
+// applyTerms gives h the terms.
+func applyTerms(ctx context.Context, h hold.Impl, t composite.Terms) error {
+	h.SetLimit(t.Limit)
+	if d := time.Until(t.LeaseEnd); d > 0 {
+		if err := composite.Extend(ctx, h, d); err != nil {
 			return err
 		}
 	}
-	if d := time.Until(t.reservedUntil); d > 0 {
-		return h.state().ReserveFor(lease.Round(d))
+	if d := time.Until(t.ReservedUntil); d > 0 {
+		return h.ReserveFor(lease.Round(d))
 	}
 	return nil
 }
 
 // join makes a late grant a member of the hold, and reports whether it did.
-func (r *round) join(ctx context.Context, req *request, h *Hold) bool {
+func (r *round) join(ctx context.Context, req *request, h hold.Impl) bool {
 	g := r.hold
-	memberCtx := h.innerContext()
-	var applied terms
+	memberCtx := h.InnerContext()
+	var applied composite.Terms
 	for {
-		for _, m := range g.snapshot() {
-			_ = m.innerContext().Err() // ends a member whose lease has expired by the wall clock only
+		for _, m := range g.Snapshot() {
+			_ = m.InnerContext().Err() // ends a member whose lease has expired by the wall clock only
 		}
-		g.mu.Lock()
-		wanted := g.terms
+		g.Mu.Lock()
+		wanted := g.Terms
 		onEnd := r.onMemberEnd
-		held := r.state == roundWon && !g.ending.Load() && !g.expiresAtLocked().IsZero()
+		held := r.state == roundWon && !g.Ending.Load() && !g.ExpiresAtLocked().IsZero()
 		joins := held && wanted == applied
 		if joins {
-			g.members = append(g.members, h)
+			g.Members = append(g.Members, h)
 			r.late = append(r.late, h)
 			r.majority.Join()
 			req.granted = true
 			r.lateHolds.Add(owner.ScopeOf(memberCtx).Holds)
 		}
-		g.mu.Unlock()
+		g.Mu.Unlock()
 		if joins {
-			if g.isWatched.Load() {
+			if g.IsWatched.Load() {
 				h.Context() // starts its checks
 			}
 			r.watch(memberCtx, onEnd)
 			return true
 		}
-		if !held || wanted.apply(ctx, h) != nil { // the hold is valid without this member
+		if !held || applyTerms(ctx, h, wanted) != nil { // the hold is valid without this member
 			return false
 		}
 		applied = wanted
@@ -75,7 +76,7 @@ func (r *round) watch(member context.Context, onEnd func()) {
 	switch g := r.hold; {
 	case onEnd != nil:
 		context.AfterFunc(member, onEnd)
-	case g.fixedLease || owner.From(g.parentCtx) != nil:
+	case g.FixedLease || owner.From(g.ParentCtx) != nil:
 		// Such a hold can end without Unlock, and its context must then release the late members.
 		// Don't create the context for other holds: that would prevent leak detection.
 		g.InnerContext()
@@ -84,25 +85,25 @@ func (r *round) watch(member context.Context, onEnd func()) {
 
 // releaseUnused releases a grant that belongs to no hold. It waits only briefly; the release continues
 // in the background.
-func releaseUnused(ctx context.Context, h *Hold) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoGrace)
+func releaseUnused(ctx context.Context, h hold.Impl) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), composite.UndoGrace)
 	defer cancel()
-	return joinExcept([]error{h.Unlock(ctx)}, errs.ErrNotHeld, errs.ErrClosed, errs.ErrUncertain)
+	return composite.JoinExcept([]error{h.Unlock(ctx)}, errs.ErrNotHeld, errs.ErrClosed, errs.ErrUncertain)
 }
 
 // releaseLate releases the late members of a hold that has lost its majority, once the safety margin
 // has passed. Their leases began later than the hold's, and would outlast it.
 func (r *round) releaseLate() {
 	g := r.hold
-	g.mu.Lock()
-	var late []*Hold
-	if !g.ending.Load() && g.expiresAtLocked().IsZero() {
+	g.Mu.Lock()
+	var late []hold.Impl
+	if !g.Ending.Load() && g.ExpiresAtLocked().IsZero() {
 		late, r.late = r.late, nil
 	}
-	g.mu.Unlock()
+	g.Mu.Unlock()
 	for _, h := range late {
-		time.AfterFunc(max(g.remainingMargin(), lease.Margin(r.lease)), func() {
-			_ = releaseUnused(g.parentCtx, h) // no caller is left; the member's observer gets the event
+		time.AfterFunc(max(g.RemainingMargin(), lease.Margin(r.lease)), func() {
+			_ = releaseUnused(g.ParentCtx, h) // no caller is left; the member's observer gets the event
 		})
 	}
 }
@@ -117,9 +118,9 @@ func pendingIn(ctx context.Context) []*request {
 
 // awaitEnclosing blocks while an enclosing hold is still acquiring m, or until ctx is done. A re-entry
 // that overtook that request would compete with it, and one of the two would not get the member.
-func awaitEnclosing(ctx context.Context, m member) {
+func awaitEnclosing(ctx context.Context, m composite.Member) {
 	for _, req := range pendingIn(ctx) {
-		if req.member.isSame(m) {
+		if req.member.IsSame(m) {
 			select {
 			case <-req.done:
 			case <-ctx.Done():
@@ -133,10 +134,10 @@ func awaitEnclosing(ctx context.Context, m member) {
 func (r *round) newContext() context.Context {
 	g := r.hold
 	var holds []owner.Hold
-	for _, h := range g.snapshot() {
-		holds = append(holds, owner.ScopeOf(h.innerContext()).Holds...)
+	for _, h := range g.Snapshot() {
+		holds = append(holds, owner.ScopeOf(h.InnerContext()).Holds...)
 	}
-	parent := lease.WithHookValues(g.parentCtx, g.snapshot()[0].innerContext()) // such as the member's span
+	parent := lease.WithHookValues(g.ParentCtx, g.Snapshot()[0].InnerContext()) // such as the member's span
 	if len(r.pending) > 0 {
 		holds = append(holds, &r.lateHolds)
 		pending := slices.DeleteFunc(slices.Concat(pendingIn(parent), r.pending), (*request).isDone)
@@ -147,11 +148,11 @@ func (r *round) newContext() context.Context {
 		_ = ctx.Err() // calls r.cause, and cancels ctx if there is one
 		r.releaseLate()
 	}
-	g.mu.Lock()
+	g.Mu.Lock()
 	r.onMemberEnd = onEnd
-	g.mu.Unlock()
-	for _, h := range g.snapshot() {
-		context.AfterFunc(h.innerContext(), onEnd)
+	g.Mu.Unlock()
+	for _, h := range g.Snapshot() {
+		context.AfterFunc(h.InnerContext(), onEnd)
 	}
 	return ctx
 }
@@ -162,17 +163,17 @@ func (r *round) cause() error {
 	if !g.ExpiresAt().IsZero() {
 		return nil
 	}
-	members := g.snapshot()
+	members := g.Snapshot()
 	var lost []error
 	var other error
 	for _, h := range members {
-		if cause := context.Cause(h.innerContext()); errors.Is(cause, errs.ErrLost) {
+		if cause := context.Cause(h.InnerContext()); errors.Is(cause, errs.ErrLost) {
 			lost = append(lost, cause)
 		} else {
 			other = cmp.Or(other, cause)
 		}
 	}
-	releasedBeforeLoss := g.ending.Load() && len(members)-len(lost) >= g.composite.need
+	releasedBeforeLoss := g.Ending.Load() && len(members)-len(lost) >= g.Lock.Need
 	if len(lost) == 0 || releasedBeforeLoss {
 		return other
 	}

@@ -1,4 +1,4 @@
-package rlock
+package quorum
 
 import (
 	"cmp"
@@ -10,15 +10,16 @@ import (
 	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/conn/script"
+	"github.com/holdfast-go/holdfast/internal/engine/composite"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/owner"
 )
 
 // round is one attempt to win a majority, with one request to each member. A round that wins lives as
-// long as its hold, and admits the grants that arrive late (quorum_late.go).
+// long as its hold, and admits the grants that arrive late (late.go).
 type round struct {
-	call      *compositeCall
-	hold      *compositeHold
+	call      *composite.Call
+	hold      *composite.Hold
 	majority  *hold.Majority
 	lease     time.Duration // of the hold
 	requests  []*request    // in a vote, indexed like the members
@@ -28,11 +29,11 @@ type round struct {
 	lateHolds owner.LateHolds
 	running   atomic.Int32 // requests that aren't done
 
-	// Guarded by hold.mu.
+	// Guarded by hold.Mu.
 
 	state       roundState
-	late        []*Hold // the members that joined late
-	onMemberEnd func()  // nil until the hold has a context
+	late        []hold.Impl // the members that joined late
+	onMemberEnd func()      // nil until the hold has a context
 }
 
 // roundState determines what happens to a grant when it arrives.
@@ -46,10 +47,10 @@ const (
 
 // request is the TryLock of one member in one round.
 type request struct {
-	member  member
+	member  composite.Member
 	index   int
 	cancel  context.CancelCauseFunc               // also cancels the context of its hold
-	granted bool                                  // its hold is part of the round's hold; guarded by hold.mu
+	granted bool                                  // its hold is part of the round's hold; guarded by hold.Mu
 	err     error                                 // set before done is closed; nil if granted
 	busy    atomic.Pointer[errs.NotAcquiredError] // the reply to its first attempt, if that was busy
 	done    chan struct{}                         // closed when its grant has joined or been released, or it has failed
@@ -60,23 +61,23 @@ func (req *request) isDone() bool { return task.IsClosed(req.done) }
 // newRound returns a round that has no requests yet.
 func (c *quorumCall) newRound() *round {
 	l := c.lock
-	g := &compositeHold{composite: &l.composite, parentCtx: c.parentCtx, fixedLease: c.opts.LeaseSet, memberTimeout: c.memberTimeout}
-	c.majority.Reset(l.need) // the grants of earlier rounds have ended
-	r := &round{call: &c.compositeCall, hold: g, majority: c.majority, lease: c.lease, replies: make(chan *request, len(l.members))}
-	g.round = r
-	g.newContext = r.newContext
-	r.running.Store(int32(len(l.members)))
+	g := &composite.Hold{Lock: l.Lock, ParentCtx: c.parentCtx, FixedLease: c.Opts.LeaseSet, MemberTimeout: c.MemberTimeout}
+	c.majority.Reset(l.Need) // the grants of earlier rounds have ended
+	r := &round{call: &c.Call, hold: g, majority: c.majority, lease: c.lease, replies: make(chan *request, len(l.Members))}
+	g.Round = r
+	g.NewContext = r.newContext
+	r.running.Store(int32(len(l.Members)))
 	return r
 }
 
 // send starts the request to member i.
-func (r *round) send(i int, p memberWait) {
+func (r *round) send(i int, p composite.MemberWait) {
 	g := r.hold
 	// A request may outlive the call, so only the round cancels it.
-	ctx, cancel := context.WithCancelCause(context.WithoutCancel(g.parentCtx))
-	req := &request{member: g.composite.members[i], index: i, cancel: cancel, done: make(chan struct{})}
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(g.ParentCtx))
+	req := &request{member: g.Lock.Members[i], index: i, cancel: cancel, done: make(chan struct{})}
 	r.requests = append(r.requests, req)
-	g.cancels = append(g.cancels, cancel)
+	g.Cancels = append(g.Cancels, cancel)
 	go func() { // joined by abandon or by the hold's release
 		defer func() {
 			if r.running.Add(-1) == 0 {
@@ -91,13 +92,13 @@ func (r *round) send(i int, p memberWait) {
 }
 
 // acquireMember runs one request. It releases a grant that the round can't use.
-func (r *round) acquireMember(ctx context.Context, req *request, p memberWait) error {
+func (r *round) acquireMember(ctx context.Context, req *request, p composite.MemberWait) error {
 	awaitEnclosing(ctx, req.member)
 	if owner.From(ctx) == nil { // check after waiting: the enclosing hold may have gained this member
-		ctx = owner.WithInner(ctx, owner.From(r.call.ctx))
+		ctx = owner.WithInner(ctx, owner.From(r.call.Ctx))
 	}
-	p.onBusy = req.busy.Store
-	h, err := r.call.tryMember(ctx, req.member, p)
+	p.OnBusy = req.busy.Store
+	h, err := r.call.TryMember(ctx, req.member, p)
 	if err != nil || r.countGrant(req, h) || r.join(ctx, req, h) {
 		return err
 	}
@@ -105,12 +106,12 @@ func (r *round) acquireMember(ctx context.Context, req *request, p memberWait) e
 }
 
 // countGrant adds a grant to the round if it is open, and reports whether it did.
-func (r *round) countGrant(req *request, h *Hold) bool {
+func (r *round) countGrant(req *request, h hold.Impl) bool {
 	g := r.hold
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	g.Mu.Lock()
+	defer g.Mu.Unlock()
 	if r.state == roundOpen {
-		g.members = append(g.members, h)
+		g.Members = append(g.Members, h)
 		r.majority.Join()
 		req.granted = true
 	}
@@ -131,7 +132,7 @@ func (r *round) countGrant(req *request, h *Hold) bool {
 // chance would decide which members have replied, and processes would wait at different gates.
 func (r *round) collect(seen *blockers, timeout time.Duration, choosesGate bool) (latency time.Duration, early bool) {
 	start := time.Now()
-	need := r.hold.composite.need
+	need := r.hold.Lock.Need
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	var t tally
@@ -142,7 +143,7 @@ func (r *round) collect(seen *blockers, timeout time.Duration, choosesGate bool)
 			seen.record(req)
 		case <-timer.C:
 			return latency, early
-		case <-r.call.ctx.Done():
+		case <-r.call.Ctx.Done():
 			return latency, false
 		}
 		isOwned := t.hasOwner(need, seen.ownID)
@@ -174,7 +175,7 @@ func (r *round) collectGrants(timeout time.Duration) {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	granted := 1
-	for missing := len(r.requests) - 1; granted < r.hold.composite.need && missing > 0; missing-- {
+	for missing := len(r.requests) - 1; granted < r.hold.Lock.Need && missing > 0; missing-- {
 		select {
 		case req := <-r.replies:
 			if req.err == nil {
@@ -182,7 +183,7 @@ func (r *round) collectGrants(timeout time.Duration) {
 			}
 		case <-timer.C:
 			return
-		case <-r.call.ctx.Done():
+		case <-r.call.Ctx.Done():
 			return
 		}
 	}
@@ -190,8 +191,8 @@ func (r *round) collectGrants(timeout time.Duration) {
 
 // replied returns the members that have been granted or found busy, in the given order.
 func (r *round) replied(order []int) []memberReply {
-	r.hold.mu.Lock()
-	defer r.hold.mu.Unlock()
+	r.hold.Mu.Lock()
+	defer r.hold.Mu.Unlock()
 	byMember := make(map[int]memberReply, len(r.requests))
 	for _, req := range r.requests {
 		if req.granted {
@@ -212,9 +213,9 @@ func (r *round) replied(order []int) []memberReply {
 // win ends the vote, and reports whether a majority was granted.
 func (r *round) win() bool {
 	g := r.hold
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if len(g.members) < g.composite.need {
+	g.Mu.Lock()
+	defer g.Mu.Unlock()
+	if len(g.Members) < g.Lock.Need {
 		r.state = roundClosed
 		return false
 	}
@@ -227,10 +228,10 @@ func (r *round) win() bool {
 	return true
 }
 
-// close stops admitting grants, and cancels the requests that have none.
-func (r *round) close() {
-	r.hold.mu.Lock()
-	defer r.hold.mu.Unlock()
+// Close implements composite.Round.
+func (r *round) Close() {
+	r.hold.Mu.Lock()
+	defer r.hold.Mu.Unlock()
 	r.state = roundClosed
 	for _, req := range r.requests {
 		if !req.granted {
@@ -239,8 +240,18 @@ func (r *round) close() {
 	}
 }
 
-// wait blocks until all requests are done or ctx is done.
-func (r *round) wait(ctx context.Context) {
+// IsRunning implements composite.Round.
+func (r *round) IsRunning() bool { return r.running.Load() > 0 }
+
+// OnMajorityReleased implements composite.Round. The next caller needn't wait for a slow server.
+func (r *round) OnMajorityReleased(start time.Time) {
+	if r.caller != nil {
+		r.caller.reportRelease(start)
+	}
+}
+
+// Wait implements composite.Round.
+func (r *round) Wait(ctx context.Context) {
 	for _, req := range r.requests {
 		select {
 		case <-req.done:
@@ -251,8 +262,8 @@ func (r *round) wait(ctx context.Context) {
 
 // abandon releases all grants, and returns the replies and the error of the release.
 func (r *round) abandon() (tally, error) {
-	r.close()
-	err := r.call.undo(r.hold.snapshot()...)
+	r.Close()
+	err := r.call.Undo(r.hold.Snapshot()...)
 	var t tally
 	for _, req := range r.requests {
 		<-req.done

@@ -1,4 +1,4 @@
-package rlock
+package quorum
 
 import (
 	"math/rand/v2"
@@ -16,7 +16,7 @@ import (
 //     queue orders the processes. Only then does it ask the other members.
 //
 // All processes prefer the same gate, but safety doesn't depend on their agreement. The gate's server may be down, so
-// routeGate ends with a vote unless a grant or a check (quorum_check.go) prolongs it.
+// routeGate ends with a vote unless a grant or a check (check.go) prolongs it.
 type route struct {
 	state routeState
 	until time.Time // when routeDirect or routeGate ends

@@ -1,4 +1,4 @@
-package rlock
+package quorum
 
 import (
 	"cmp"
@@ -105,30 +105,30 @@ func (r busyReply) isReserved() bool { return strings.HasPrefix(r.err.Holder, "d
 
 // classifyFailure returns why a round has no majority. The lock counts as busy only if the members that
 // failed could not have changed the result, or if a member is reserved: its holder had a majority.
-func (l *QuorumLock) classifyFailure(t tally, ownID string, early bool) (outcome, error) {
-	spare := len(l.members) - l.need
+func (l *Lock) classifyFailure(t tally, ownID string, early bool) (outcome, error) {
+	spare := len(l.Members) - l.Need
 	busy := len(t.busy)
 	firstReserved := slices.IndexFunc(t.busy, busyReply.isReserved)
 	switch {
 	case len(t.permanent) > spare:
-		return outcomeFinal, fmt.Errorf("holdfast: lock %s: %w", errs.Quote(l.name), errors.Join(t.permanent...))
+		return outcomeFinal, fmt.Errorf("holdfast: lock %s: %w", errs.Quote(l.Name), errors.Join(t.permanent...))
 	case busy > spare:
 		// Report the expiry at which enough members are free. A negative time means no expiry, and sorts last.
 		slices.SortFunc(t.busy, func(a, b busyReply) int { return cmp.Compare(uint64(a.err.Remaining), uint64(b.err.Remaining)) })
-		err := errs.Renamed(t.busy[min(l.need-t.granted, busy)-1].err, l.name)
-		if firstReserved >= 0 || t.hasOwner(l.need, ownID) {
+		err := errs.Renamed(t.busy[min(l.Need-t.granted, busy)-1].err, l.Name)
+		if firstReserved >= 0 || t.hasOwner(l.Need, ownID) {
 			return outcomeBusy, err
 		}
 		return outcomeSplit, err
-	case t.granted+busy < l.need:
+	case t.granted+busy < l.Need:
 		return outcomeFailed, fmt.Errorf("%w: lock %s: %d of its %d members replied: %w",
-			errs.ErrUnavailable, errs.Quote(l.name), t.granted+busy, len(l.members),
+			errs.ErrUnavailable, errs.Quote(l.Name), t.granted+busy, len(l.Members),
 			errors.Join(append(t.temporary, t.permanent...)...))
 	case firstReserved >= 0:
-		return outcomeBusy, errs.Renamed(t.busy[firstReserved].err, l.name)
+		return outcomeBusy, errs.Renamed(t.busy[firstReserved].err, l.Name)
 	}
 	err := fmt.Errorf("%w: lock %s: no majority: of its %d members, %d granted it, %d busy (holder %s), the rest failed: %w",
-		errs.ErrUnavailable, errs.Quote(l.name), len(l.members), t.granted, busy, errs.Quote(t.busy[0].err.Holder),
+		errs.ErrUnavailable, errs.Quote(l.Name), len(l.Members), t.granted, busy, errs.Quote(t.busy[0].err.Holder),
 		errors.Join(append(t.temporary, t.permanent...)...))
 	if early {
 		return outcomeUndecided, err

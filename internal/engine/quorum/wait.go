@@ -1,4 +1,4 @@
-package rlock
+package quorum
 
 import (
 	"context"
@@ -11,60 +11,62 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/internal/base/task"
+	"github.com/holdfast-go/holdfast/internal/engine/composite"
+	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/owner"
 )
 
 // This file is the part of a quorum's call that waits: for its turn in the queue, and then at the gate.
 
 // setQueue prepares l for queueing. A quorum with a custom Locker has no queue: one caller's result may not apply to the next.
-func (l *QuorumLock) setQueue() {
-	if slices.ContainsFunc(l.members, func(m member) bool { return m.core() == nil }) {
+func (l *Lock) setQueue() {
+	if slices.ContainsFunc(l.Members, func(m composite.Member) bool { return m.Core() == nil }) {
 		return
 	}
-	for i := range l.members {
+	for i := range l.Members {
 		l.gates = append(l.gates, i)
 	}
-	slices.SortStableFunc(l.gates, func(a, b int) int { return strings.Compare(l.members[a].address(), l.members[b].address()) })
-	if slices.ContainsFunc(l.members, member.isReadLock) { // readers must not wait for each other
+	slices.SortStableFunc(l.gates, func(a, b int) int { return strings.Compare(l.Members[a].Address(), l.Members[b].Address()) })
+	if slices.ContainsFunc(l.Members, composite.Member.IsReadLock) { // readers must not wait for each other
 		return
 	}
 	var id strings.Builder
-	for _, m := range l.members {
-		fmt.Fprintf(&id, "%q %q %s ", m.site.Client, m.site.Key, m.site.Kind)
+	for _, m := range l.Members {
+		fmt.Fprintf(&id, "%q %q %s ", m.Site.Client, m.Site.Key, m.Site.Kind)
 	}
-	l.queueKey = queueKey{l.members[0].core().Object().Svc, id.String()}
+	l.queueKey = queueKey{l.Members[0].Core().Object().Svc, id.String()}
 }
 
 // enqueue returns the queuedCaller of a call, or nil if the call doesn't queue.
-func (l *QuorumLock) enqueue(ctx context.Context, c *compositeCall) *queuedCaller {
-	if !c.waits || l.gates == nil || l.holdsMember(ctx) {
+func (l *Lock) enqueue(ctx context.Context, c *composite.Call) *queuedCaller {
+	if !c.Waits || l.gates == nil || l.holdsMember(ctx) {
 		return nil
 	}
-	trips := make([]time.Duration, len(l.members))
-	for i, m := range l.members {
-		trips[i] = m.roundTrip()
+	trips := make([]time.Duration, len(l.Members))
+	for i, m := range l.Members {
+		trips[i] = m.RoundTrip()
 	}
 	slices.Sort(trips)
-	return joinQueue(ctx, l.queueKey, trips[l.need-1], &c.opts)
+	return joinQueue(ctx, l.queueKey, trips[l.Need-1], &c.Opts)
 }
 
 // holdsMember reports whether the caller holds a member. It must not queue then: the callers before it may be
 // waiting for its hold.
-func (l *QuorumLock) holdsMember(ctx context.Context) bool {
+func (l *Lock) holdsMember(ctx context.Context) bool {
 	scope := owner.ScopeOf(ctx)
-	return slices.ContainsFunc(l.members, func(m member) bool { return m.core().Encloses(scope) })
+	return slices.ContainsFunc(l.Members, func(m composite.Member) bool { return m.Core().Encloses(scope) })
 }
 
 // wait blocks until the call should vote or its context is done, and then returns neither a hold nor an error. It
 // returns a hold if a gated round has won, and an error if the call has failed.
-func (c *quorumCall) wait() (*Hold, error) {
-	for c.caller != nil && c.ctx.Err() == nil {
+func (c *quorumCall) wait() (hold.Impl, error) {
+	for c.caller != nil && c.Ctx.Err() == nil {
 		p, hasTurn := c.awaitTurn()
 		switch {
-		case c.ctx.Err() != nil:
+		case c.Ctx.Err() != nil:
 		case c.caller == nil, hasTurn && !p.gated:
 			return nil, nil
-		case c.deadlinePassed():
+		case c.DeadlinePassed():
 			err := c.caller.sharedRefusal()
 			if !hasTurn {
 				c.leaveQueue()
@@ -86,7 +88,7 @@ func (c *quorumCall) awaitTurn() (plan, bool) {
 	if hasTurn {
 		return p, true
 	}
-	elapsed, stop := timerAt(c.deadline)
+	elapsed, stop := timerAt(c.Deadline)
 	defer stop()
 	var recheck <-chan time.Time
 	interval := minQuorumBackoff
@@ -106,7 +108,7 @@ func (c *quorumCall) awaitTurn() (plan, bool) {
 			interval = task.Backoff{Max: maxQuorumBackoff}.After(interval)
 		case <-elapsed:
 			return plan{}, false
-		case <-c.ctx.Done():
+		case <-c.Ctx.Done():
 			return plan{}, false
 		}
 	}
@@ -139,20 +141,20 @@ func (c *quorumCall) leaveQueue() {
 
 // runGatedRound waits for the gate, and then for a majority. If that fails it returns no hold, and an error only if
 // a member may still be held. The vote that follows finds the reason.
-func (c *quorumCall) runGatedRound(p plan) (*Hold, error) {
+func (c *quorumCall) runGatedRound(p plan) (hold.Impl, error) {
 	r := c.newRound()
-	r.send(p.gate, memberWait{wait: untilCanceled, useBy: c.gateDeadline(p)})
+	r.send(p.gate, composite.MemberWait{Wait: composite.UntilCanceled, UseBy: c.gateDeadline(p)})
 	result := c.awaitGate(r, p)
 	if result == gateWon {
 		c.caller.setReplaceable(false)
-		limit := min(p.wait, c.memberTimeout) // the gate's lease is running
-		for i := range c.lock.members {
+		limit := min(p.wait, c.MemberTimeout) // the gate's lease is running
+		for i := range c.lock.Members {
 			if i != p.gate {
-				r.send(i, memberWait{tryFirst: true, wait: limit})
+				r.send(i, composite.MemberWait{TryFirst: true, Wait: limit})
 			}
 		}
 		r.collectGrants(limit)
-		if r.win() && c.ctx.Err() == nil && r.hold.EndedError() == nil {
+		if r.win() && c.Ctx.Err() == nil && r.hold.EndedError() == nil {
 			h := c.register(r)
 			c.caller.reportGate(gateWon, r.replied(c.lock.gates))
 			return h, nil
@@ -160,16 +162,16 @@ func (c *quorumCall) runGatedRound(p plan) (*Hold, error) {
 		result = gateFailed
 	}
 	_, undoErr := r.abandon()
-	r.hold.finish(undoErr)
-	if c.ctx.Err() != nil { // that says nothing about the gate
+	r.hold.Finish(undoErr)
+	if c.Ctx.Err() != nil { // that says nothing about the gate
 		result = gateLeft
 	}
 	c.caller.reportGate(result, nil)
 	if undoErr != nil {
-		return nil, fmt.Errorf("holdfast: lock %s: %w", errs.Quote(c.lock.name), undoErr)
+		return nil, fmt.Errorf("holdfast: lock %s: %w", errs.Quote(c.lock.Name), undoErr)
 	}
 	if result == gateFailed {
-		c.backOff(max(p.roundTrip, minQuorumBackoff))
+		c.BackOff(max(p.roundTrip, minQuorumBackoff))
 	}
 	return nil, nil
 }
@@ -178,9 +180,9 @@ func (c *quorumCall) runGatedRound(p plan) (*Hold, error) {
 // successor has refreshed it.
 func (c *quorumCall) gateDeadline(p plan) time.Time {
 	if p.hasSuccessor {
-		return task.Sooner(p.nearAt, c.deadline) // so the gate prefers the successor once that has the turn
+		return task.Sooner(p.nearAt, c.Deadline) // so the gate prefers the successor once that has the turn
 	}
-	if deadline, ok := c.ctx.Deadline(); ok {
+	if deadline, ok := c.Ctx.Deadline(); ok {
 		return deadline.Add(-p.roundTrip) // the other members take that long
 	}
 	return time.Time{}
@@ -193,19 +195,19 @@ func (c *quorumCall) gateDeadline(p plan) time.Time {
 func (c *quorumCall) awaitGate(r *round, p plan) gateResult {
 	overlap := max(2*p.roundTrip, time.Millisecond)
 	var leaveAt time.Time
-	if !c.deadline.IsZero() {
-		leaveAt = c.deadline.Add(overlap)
+	if !c.Deadline.IsZero() {
+		leaveAt = c.Deadline.Add(overlap)
 	}
 	timeout := time.NewTimer(time.Until(task.Sooner(p.until, leaveAt)))
 	defer timeout.Stop()
 	checkDue := time.NewTimer(time.Until(p.checkAt))
 	defer checkDue.Stop()
-	short, stop := timerAt(task.Sooner(p.nearAt, c.deadline))
+	short, stop := timerAt(task.Sooner(p.nearAt, c.Deadline))
 	defer stop()
 
 	var checking sync.WaitGroup
 	defer checking.Wait()
-	ctx, cancel := context.WithCancel(c.ctx)
+	ctx, cancel := context.WithCancel(c.Ctx)
 	defer cancel()
 	checked := make(chan gateCheck, 1)
 	start := time.Now()
@@ -214,7 +216,7 @@ func (c *quorumCall) awaitGate(r *round, p plan) gateResult {
 	for {
 		select {
 		case <-checkDue.C:
-			isBehind = c.lock.members[p.gate].core().IsQueuedBehind()
+			isBehind = c.lock.Members[p.gate].Core().IsQueuedBehind()
 			if isBehind && time.Now().Before(skipUntil) {
 				checked <- p.lastCheck
 				continue
@@ -241,7 +243,7 @@ func (c *quorumCall) awaitGate(r *round, p plan) gateResult {
 			return gateWon
 		case <-short:
 			c.caller.setReplaceable(true)
-			if p.hasSuccessor && c.caller.hasTurn() && !c.deadlinePassed() { // the successor is gone, so it needs a new ticket
+			if p.hasSuccessor && c.caller.hasTurn() && !c.DeadlinePassed() { // the successor is gone, so it needs a new ticket
 				return gateLeft
 			}
 		case <-c.caller.wake:
@@ -253,7 +255,7 @@ func (c *quorumCall) awaitGate(r *round, p plan) gateResult {
 			return gateLeft
 		case <-p.gateClosed:
 			return gateLeft
-		case <-c.ctx.Done():
+		case <-c.Ctx.Done():
 			return gateLeft
 		}
 	}
@@ -261,7 +263,7 @@ func (c *quorumCall) awaitGate(r *round, p plan) gateResult {
 
 // reportVote tells the queue about a vote and its error. It reports whether the next round is gated.
 func (c *quorumCall) reportVote(r *round, latency time.Duration, result outcome, err error) (gated bool) {
-	if c.queue == nil || c.ctx.Err() != nil {
+	if c.queue == nil || c.Ctx.Err() != nil {
 		return false
 	}
 	if result == outcomeBusy || (result == outcomeFailed && errors.Is(err, errs.ErrUnavailable)) {
@@ -270,12 +272,12 @@ func (c *quorumCall) reportVote(r *round, latency time.Duration, result outcome,
 	return c.caller != nil && c.caller.reportVote(vote{won: result == outcomeWon, latency: latency, replies: r.replied(c.lock.gates)})
 }
 
-// register returns the Hold of a round that has won.
-func (c *quorumCall) register(r *round) *Hold {
+// register returns the hold of a round that has won.
+func (c *quorumCall) register(r *round) hold.Impl {
 	if g := r.hold; c.caller != nil {
 		r.caller = c.caller
 		remaining := max(time.Until(g.ExpiresAt()), 0)
 		c.caller.reportHold(&errs.NotAcquiredError{Name: g.Name(), Remaining: remaining, Holder: g.Owner()})
 	}
-	return c.lock.register(r.hold, c.opts)
+	return c.lock.Register(r.hold, c.Opts)
 }
