@@ -1,17 +1,10 @@
 package rlock
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"slices"
-	"strings"
-	"time"
 
-	"github.com/holdfast-go/holdfast/internal/base/errs"
-	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
+	"github.com/holdfast-go/holdfast/internal/engine/multi"
 )
 
 // MultiLock acquires several locks together: either all of them or none, like Redisson's RedissonMultiLock. The members
@@ -46,68 +39,17 @@ import (
 //
 // If such a call must be served, nest the locks instead, in the same order everywhere.
 type MultiLock struct {
-	composite // members are in the order of acquisition
+	several
+	multi multi.Lock
 }
 
 var _ Locker = (*MultiLock)(nil)
 
 // MultiLock creates a MultiLock. resume is the client's Resume method.
 func (Factory) MultiLock(resume func(ctx context.Context, handle string, opts ...Option) (*Hold, error), locks ...Locker) *MultiLock {
-	l := &MultiLock{composite{resume: resume}}
-	l.setMembers(locks)
-	if len(locks) == 0 {
-		l.err = errs.Invalid("a multi lock has no members; pass at least one lock")
-	}
-	if l.err == nil {
-		l.members, l.err = sortAndDedupe(l.members)
-	}
-	l.err = cmp.Or(l.err, l.checkSize("multi lock"))
-	l.need = len(l.members)
-	for _, m := range l.members {
-		if nested, ok := m.lock.(*MultiLock); ok {
-			l.size += nested.size
-		} else {
-			l.size++
-		}
-	}
+	l := new(MultiLock)
+	l.multi = multi.Make(&l.lock, asMembers(locks), adaptResume(resume))
 	return l
-}
-
-// sortAndDedupe removes duplicate members, and sorts the rest into the order in which every process
-// acquires them.
-func sortAndDedupe(members []member) ([]member, error) {
-	type redisKey struct {
-		server, key string
-		db          int
-	}
-	var unique []member
-	uses := make(map[redisKey]int)
-	clients := make(map[redisKey]string)
-	seen := make(map[memberID]bool)
-	for _, m := range members {
-		key := redisKey{m.site.Server, m.site.Key, m.site.DB}
-		if client, ok := clients[key]; ok && client != m.site.Client {
-			return nil, errs.Invalid("lock %s was passed twice, from two clients of the same server: "+
-				"the second would wait for the first forever; use one client", errs.Quote(m.lock.Name()))
-		}
-		clients[key] = m.site.Client
-		if id, ok := m.id(); !ok || !seen[id] {
-			seen[id] = true
-			uses[key]++
-			unique = append(unique, m)
-		}
-	}
-	for i, m := range unique {
-		unique[i].isBatched = m.core() != nil && uses[redisKey{m.site.Server, m.site.Key, m.site.DB}] == 1
-	}
-	slices.SortStableFunc(unique, func(a, b member) int {
-		return cmp.Or(strings.Compare(a.lock.Name(), b.lock.Name()), strings.Compare(a.site.Server, b.site.Server),
-			strings.Compare(b.site.Kind, a.site.Kind)) // write before read: a writer can also read
-	})
-	for i := range unique {
-		unique[i].index = i
-	}
-	return unique, nil
 }
 
 // Lock blocks until it acquires all members or ctx is done. It keeps retrying while Redis is
@@ -126,7 +68,7 @@ func sortAndDedupe(members []member) ([]member, error) {
 //   - ErrNotReplicated, ErrDenied, ErrReentry, ErrUpgrade, ErrDeadlock or ErrClosed from a member.
 //   - Any error from your own implementation of Locker.
 func (l *MultiLock) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
-	return l.call(ctx, "multi", opts, true, l.acquire)
+	return asHold(l.lock.Call(ctx, "multi", opts, true, l.multi.Acquire))
 }
 
 // TryLock makes one attempt to acquire all members. With the option Wait(d), it waits for up to d. As long as Redis
@@ -150,100 +92,11 @@ func (l *MultiLock) Lock(ctx context.Context, opts ...Option) (*Hold, error) {
 //     Member, and the member's remaining lease.
 //   - ErrUnavailable if Redis doesn't reply.
 func (l *MultiLock) TryLock(ctx context.Context, opts ...Option) (*Hold, error) {
-	return l.call(ctx, "multi", opts, false, l.acquire)
+	return asHold(l.lock.Call(ctx, "multi", opts, false, l.multi.Acquire))
 }
 
 // Do acquires all members as Lock does, calls fn with the hold's Context, and releases them, even if fn
 // panics. Its errors are those of [Locker.Do].
 func (l *MultiLock) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error {
 	return do(ctx, l, fn, func(site hold.CallSite) (*Hold, error) { return l.Lock(ctx, site.AddTo(opts)...) })
-}
-
-// acquire runs rounds until one acquires all members.
-//
-// A call blocks only for a short time while it holds a member, so multi locks can't deadlock. If a member stays busy, the
-// call releases the others. The next round waits for the busy member, keeps it, and tries the others. That never succeeds if
-// two members always have waiters of their own, so later rounds alternate with patient ones.
-//
-// Two calls could keep taking each other's members. To break such a livelock, a call that fails again after waiting backs
-// off for a random, growing time. All calls also use the same order, so among calls that start together, the one that gets
-// the first member makes progress.
-func (l *MultiLock) acquire(c compositeCall) (*Hold, error) {
-	ctx := c.ctx
-	history := &multiHistory{start: time.Now()}
-	l.releaseExpired(ctx)
-	plan := roundPlan{awaitsLead: l.beginsByWaiting(&c)}
-	expiredRounds := 0
-	var delay time.Duration
-	endReport := func() {}
-	defer func() { endReport() }()
-	for {
-		r := &multiRound{roundPlan: plan, call: c, members: l.members, history: history, holds: make([]*Hold, len(l.members))}
-		failed, err := r.run()
-		if err == nil {
-			g := &compositeHold{composite: &l.composite, members: r.holds, parentCtx: ctx, newContext: r.last.innerContext, fixedLease: c.opts.LeaseSet}
-			return l.register(g, c.opts), nil
-		}
-		if c.opts.LeaseSet && errors.Is(err, errs.ErrLost) {
-			expiredRounds++
-			if failed == nil {
-				err = fmt.Errorf("%w; the lease of %v expired, or a key disappeared, before all members were acquired; "+
-					"all were released; use a longer Lease", err, c.opts.Lease)
-			}
-		}
-		if undoErr := r.undo(r.holds); undoErr != nil { // members may still be held, so the caller must know
-			return nil, errors.Join(l.wrapError(ctx, failed, err), undoErr)
-		}
-		retryable := errors.Is(err, errs.ErrLost) || errors.Is(err, errs.ErrNotAcquired) || script.Temporary(err)
-		if !retryable || ctx.Err() != nil || !c.waits || c.deadlinePassed() || expiredRounds == maxExpiredRounds {
-			return nil, l.wrapError(ctx, failed, err)
-		}
-		endReport()
-		endReport = r.reportRetry(cmp.Or(failed, &l.members[0]), err)
-		hasWaited := r.isPatient && errors.Is(err, errs.ErrNotAcquired)
-		if history.rounds > 0 && !hasWaited {
-			delay = r.backoff().After(delay)
-			c.backOff(delay)
-		}
-		history.rounds++
-		plan = history.planAfter(failed)
-	}
-}
-
-// beginsByWaiting reports whether the first round waits for the first member. Calls queue there, where they take turns with
-// other clients; a single attempt would go out of turn. But a wait gives up on an unresponsive server sooner than an attempt
-// does, so a call begins with an attempt unless the server is known to be fast enough.
-func (l *MultiLock) beginsByWaiting(c *compositeCall) bool {
-	first := l.members[0]
-	if !c.waits || first.core() == nil {
-		return false
-	}
-	trip := first.roundTrip()
-	isFastEnough := trip > 0 && c.opts.Wait >= trip
-	return c.deadline.IsZero() || isFastEnough
-}
-
-// wrapError turns the error of a round into that of the call. failed is as for multiRound.run.
-func (l *MultiLock) wrapError(ctx context.Context, failed *member, err error) error {
-	if ctx.Err() != nil {
-		return l.errCanceled(ctx, "lock", err)
-	}
-	if errors.Is(err, errs.ErrNotAcquired) && failed != nil {
-		return l.errBusy(failed.lock.Name(), err)
-	}
-	return fmt.Errorf("holdfast: lock %s: %w", errs.Quote(l.name), err)
-}
-
-// errBusy returns the error of a call that found a member busy. err is that of the member.
-func (l *MultiLock) errBusy(member string, err error) error {
-	busy, ok := errors.AsType[*errs.NotAcquiredError](err)
-	if !ok { // from a custom Locker
-		return fmt.Errorf("%w: %w", &errs.NotAcquiredError{Name: l.name, Remaining: -1, Member: member}, err)
-	}
-	busy = errs.Renamed(*busy, l.name)
-	busy.Member = cmp.Or(busy.Member, member)
-	if len(l.members) == 1 {
-		return busy
-	}
-	return fmt.Errorf("%w (busy member: %s)", busy, errs.Quote(member))
 }

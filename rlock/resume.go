@@ -2,14 +2,12 @@ package rlock
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"strings"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/engine/composite"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lock"
+	"github.com/holdfast-go/holdfast/internal/engine/multi"
 )
 
 // kinds maps the kind ID in a handle to the kind of lock that resumes it.
@@ -37,61 +35,14 @@ func (f Factory) Resume(ctx context.Context, kind *lock.Kind, h hold.Handle, opt
 // resumeFunc is the type of Client.Resume.
 type resumeFunc = func(ctx context.Context, handle string, opts ...Option) (*Hold, error)
 
+// adaptResume makes resume return the implementation of its Hold.
+func adaptResume(resume resumeFunc) composite.ResumeFunc {
+	return func(ctx context.Context, handle string, opts ...Option) (hold.Impl, error) {
+		return asImpl(resume(ctx, handle, opts...))
+	}
+}
+
 // ResumeMulti resumes the detached hold of a MultiLock by calling resume for each member.
 func (f Factory) ResumeMulti(ctx context.Context, handle string, resume resumeFunc, opts ...Option) (*Hold, error) {
-	parsed, err := hold.ParseHandle(handle)
-	if err != nil {
-		return nil, err
-	}
-	name := string(parsed.Name)
-	o, err := hold.ParseOptions(opts)
-	if err != nil {
-		return nil, err
-	}
-	f.Services.Notify.Setup.CheckOptions(&o)
-	opts = o.ForMember()
-	handle = strings.Clone(handle) // the undo outlives the call
-	unlockHandle, err := f.Services.LockHandle(ctx, "resume", name, handle)
-	if err != nil {
-		return nil, err
-	}
-	l := &composite{name: name, need: len(parsed.Members), resume: resume}
-	g := &compositeHold{composite: l, parentCtx: ctx, fixedLease: o.LeaseSet}
-	var last *Hold
-	var lost error
-	for _, memberHandle := range parsed.Members {
-		h, err := resume(nestedContext(ctx, last), memberHandle, opts...)
-		switch {
-		case err == nil:
-			g.members = append(g.members, h)
-			last = h
-		case errors.Is(err, errs.ErrNotHeld):
-			lost = err // resume the other members only to release them
-		default:
-			undo := func() {
-				defer unlockHandle()
-				var err error
-				if lost == nil {
-					err = g.RestoreHandle(handle)
-				} else {
-					err = errors.Join(releaseAll(context.Background(), g.members)...)
-				}
-				if err != nil {
-					f.Services.Notify.Log.Warn("holdfast: resume failed and could not be undone; the handle is no longer valid",
-						"name", name, "cause", err)
-				}
-			}
-			if !f.Services.Tasks.Go(undo) {
-				undo()
-			}
-			return nil, errors.Join(err, lost)
-		}
-	}
-	defer unlockHandle()
-	if lost != nil {
-		releaseErr := errors.Join(releaseAll(ctx, g.members)...)
-		return nil, errors.Join(fmt.Errorf("holdfast: resume %s: %w", errs.Quote(name), lost), releaseErr)
-	}
-	g.newContext = last.innerContext
-	return l.register(g, o), nil
+	return asHold(multi.Resume(ctx, f.Services, handle, adaptResume(resume), opts...))
 }
