@@ -20,7 +20,7 @@ import (
 //
 // This is the usual lock. Use [Client.FencedLock] if a write by a holder that has lost the lock would do harm, and
 // [Client.RWLock] if readers may run together. See [rlock.Locker] for the methods of the lock.
-func (c *Client) Lock(name string, opts ...rlock.LockOption) *rlock.Lock {
+func (c *Client) Lock(name string, opts ...rlock.CreateOption) *rlock.Lock {
 	return c.locks().Lock(name, opts...)
 }
 
@@ -37,7 +37,7 @@ func (c *Client) Lock(name string, opts ...rlock.LockOption) *rlock.Lock {
 // Use it instead of [Client.Lock] if a paused holder must not overwrite the data of the next holder. Module fence
 // checks tokens in SQL and Redis. The last token of each name stays in a Redis key forever. If you use a name per order
 // or customer, [WithTokenTTL] can make those keys expire. Don't use that option if Redisson uses the same names.
-func (c *Client) FencedLock(name string, opts ...rlock.LockOption) *rlock.FencedLock {
+func (c *Client) FencedLock(name string, opts ...rlock.CreateOption) *rlock.FencedLock {
 	return c.locks().FencedLock(name, opts...)
 }
 
@@ -49,7 +49,7 @@ func (c *Client) FencedLock(name string, opts ...rlock.LockOption) *rlock.Fenced
 // Use a spin lock only if SUBSCRIBE closes the connection, as it does with some proxies. In all other cases use
 // [Client.Lock], because the waiters of a spin lock can starve. Client.Lock serves its waiters in turn even if the
 // server has no SUBSCRIBE, or the ACL denies the pub/sub channels.
-func (c *Client) SpinLock(name string, b rlock.Backoff, opts ...rlock.LockOption) *rlock.SpinLock {
+func (c *Client) SpinLock(name string, b rlock.Backoff, opts ...rlock.CreateOption) *rlock.SpinLock {
 	return c.locks().SpinLock(name, b, opts...)
 }
 
@@ -108,7 +108,7 @@ func (c *Client) Quota(name string, limits ...rquota.Limit) *rquota.Quota {
 //
 // Use it only if the order of individual callers matters. [Client.Lock] already serves processes in turn, and is
 // faster.
-func (c *Client) FairLock(name string, opts ...rlock.LockOption) *rlock.FairLock {
+func (c *Client) FairLock(name string, opts ...rlock.CreateOption) *rlock.FairLock {
 	return c.locks().FairLock(name, opts...)
 }
 

@@ -69,7 +69,7 @@ func ExampleOption() {
 	// <nil> <nil>
 }
 
-func ExampleLockOption() {
+func ExampleCreateOption() {
 	client, _ := holdfast.Open(rlock.URL(), holdfast.WithCommandTimeout(time.Minute))
 	defer client.Close()
 	ctx := context.Background()

@@ -27,7 +27,7 @@ import (
 type FairLock struct{ single }
 
 // FairLock creates a FairLock.
-func (f Factory) FairLock(name string, opts ...LockOption) *FairLock {
+func (f Factory) FairLock(name string, opts ...CreateOption) *FairLock {
 	return &FairLock{newSingle(f.Services, fairKind(f.Services.FairTimeout), name, opts)}
 }
 

@@ -27,7 +27,7 @@ import (
 type FencedLock struct{ single }
 
 // FencedLock creates a FencedLock.
-func (f Factory) FencedLock(name string, opts ...LockOption) *FencedLock {
+func (f Factory) FencedLock(name string, opts ...CreateOption) *FencedLock {
 	return &FencedLock{newSingle(f.Services, f.FencedKind(""), name, opts)}
 }
 

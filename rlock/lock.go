@@ -19,7 +19,7 @@ import (
 type Lock struct{ single }
 
 // Lock creates a Lock.
-func (f Factory) Lock(name string, opts ...LockOption) *Lock {
+func (f Factory) Lock(name string, opts ...CreateOption) *Lock {
 	return &Lock{newSingle(f.Services, plainKindFor(f.Services), name, opts)}
 }
 
@@ -92,7 +92,7 @@ type single struct{ lock lock.Lock }
 
 var _ Locker = (*single)(nil)
 
-func newSingle(s *core.Services, kind *lock.Kind, name string, opts []LockOption) single {
+func newSingle(s *core.Services, kind *lock.Kind, name string, opts []CreateOption) single {
 	return single{lock.Make(s, kind, name, hold.Collect(opts).nonReentrant)}
 }
 

@@ -6,13 +6,13 @@ import (
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 )
 
-// LockOption configures a lock when it is created.
-type LockOption func(*config)
+// CreateOption configures a lock when it is created.
+type CreateOption func(*config)
 
 type config struct{ nonReentrant bool }
 
 // NonReentrant disables re-entry. A call that would re-enter the lock returns ErrReentry instead.
-func NonReentrant() LockOption { return func(c *config) { c.nonReentrant = true } }
+func NonReentrant() CreateOption { return func(c *config) { c.nonReentrant = true } }
 
 // Option configures one acquisition. See [Wait], [Lease], [AtLeast], [AtMost] and [MayStay].
 //

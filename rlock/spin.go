@@ -24,7 +24,7 @@ import (
 type SpinLock struct{ single }
 
 // SpinLock creates a SpinLock.
-func (f Factory) SpinLock(name string, b Backoff, opts ...LockOption) *SpinLock {
+func (f Factory) SpinLock(name string, b Backoff, opts ...CreateOption) *SpinLock {
 	if errs.IsNil(b) {
 		b = ExponentialBackoff{}
 	}

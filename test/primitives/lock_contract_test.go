@@ -12,21 +12,21 @@ import (
 )
 
 func TestContract(t *testing.T) {
-	for name, lock := range map[string]func(c *holdfast.Client, name string, opts ...rlock.LockOption) rlock.Locker{
-		"Lock": func(c *holdfast.Client, name string, opts ...rlock.LockOption) rlock.Locker {
+	for name, lock := range map[string]func(c *holdfast.Client, name string, opts ...rlock.CreateOption) rlock.Locker{
+		"Lock": func(c *holdfast.Client, name string, opts ...rlock.CreateOption) rlock.Locker {
 			return c.Lock(name, opts...)
 		},
-		"FencedLock": func(c *holdfast.Client, name string, opts ...rlock.LockOption) rlock.Locker {
+		"FencedLock": func(c *holdfast.Client, name string, opts ...rlock.CreateOption) rlock.Locker {
 			return c.FencedLock(name, opts...)
 		},
-		"FairLock": func(c *holdfast.Client, name string, opts ...rlock.LockOption) rlock.Locker {
+		"FairLock": func(c *holdfast.Client, name string, opts ...rlock.CreateOption) rlock.Locker {
 			return c.FairLock(name, opts...)
 		},
-		"SpinLock": func(c *holdfast.Client, name string, opts ...rlock.LockOption) rlock.Locker {
+		"SpinLock": func(c *holdfast.Client, name string, opts ...rlock.CreateOption) rlock.Locker {
 			return c.SpinLock(name, nil, opts...)
 		},
 	} {
-		for suffix, opts := range map[string][]rlock.LockOption{"": nil, "NonReentrant": {rlock.NonReentrant()}} {
+		for suffix, opts := range map[string][]rlock.CreateOption{"": nil, "NonReentrant": {rlock.NonReentrant()}} {
 			t.Run(name+suffix, func(t *testing.T) {
 				t.Parallel()
 				clients := make(map[rlock.Locker]*holdfast.Client)

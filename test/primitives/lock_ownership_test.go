@@ -119,7 +119,7 @@ func TestOneOwnerInManyGoroutines(t *testing.T) {
 	t.Parallel()
 	c, other := connect(t), connect(t)
 	rdb := redistest.For(t).Client(t)
-	for what, opts := range map[string][]rlock.LockOption{"NonReentrant": {rlock.NonReentrant()}, "Lock": nil} {
+	for what, opts := range map[string][]rlock.CreateOption{"NonReentrant": {rlock.NonReentrant()}, "Lock": nil} {
 		t.Run(what, func(t *testing.T) {
 			const goroutines = 8
 			name := t.Name()
