@@ -147,11 +147,6 @@ func TestCreationsThatWaitForEachOtherAreBroken(t *testing.T) {
 				waits := s.waits(a).Waits
 				require.NotEmpty(s, waits)
 				require.Equal(s, "ensure", waits[0].Kind)
-				fields, err := s.Servers[0].DB().HKeys(inspect.ReportsName)
-				require.NoError(s, err)
-				for _, field := range fields {
-					assert.NotContains(s, s.Servers[0].DB().HGet(inspect.ReportsName, field), `"kind":"ensure"`, "the last release follows only waits for locks")
-				}
 
 				time.Sleep(2500*time.Millisecond + 2*bubble.Moment)
 				require.Len(s, tangle.results, 2)

@@ -2,7 +2,6 @@ package report
 
 import (
 	"encoding/json"
-	"slices"
 
 	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
@@ -103,18 +102,15 @@ func (p *part) value() string {
 	if p.isEmpty() {
 		return ""
 	}
-	stored := *p
-	stored.Waits = slices.Clone(p.Waits)
-	stored.setKindOfEnsure(kindPlain)
-	text, _ := json.Marshal(stored) // it has only numbers and strings, so this can't fail
+	text, _ := json.Marshal(p) // it has only numbers and strings, so this can't fail
 	return string(text)
 }
 
-// setKindOfEnsure converts between the stored kind of a call of Ensure and its real one.
-func (p *part) setKindOfEnsure(kind string) {
+// setKindOfEnsure gives the calls of Ensure their kind.
+func (p *part) setKindOfEnsure() {
 	for i := range p.Waits {
 		if p.Waits[i].IsEnsure {
-			p.Waits[i].Kind = kind
+			p.Waits[i].Kind = KindEnsure
 		}
 	}
 }

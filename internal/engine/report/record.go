@@ -58,8 +58,7 @@ type Hold struct {
 	Owner Text `json:"owner"` // the holder ID, or the ID of a permit
 	// Youngest is the age in ms of the youngest member, so it began at Report.WrittenAt - Youngest. The client's holds
 	// of the same key that are too young to be reported count as members here, though not in Count. A change of this
-	// field alone is written within refreshInterval. It is written even if it is 0. Only releases up to a2b0fd8a
-	// need that, because they take its absence for an unknown age.
+	// field alone is written within refreshInterval.
 	Youngest int64 `json:"youngestMs"`
 }
 
@@ -75,8 +74,7 @@ type Wait struct {
 	BehindWriter bool `json:"behindWriter,omitempty"`
 	// Detached means that it runs in a creation of Ensure, which the client's other holds don't wait for.
 	Detached bool `json:"detached,omitempty"`
-	// IsEnsure marks a call of Ensure. Its kind is stored as "lock", which only releases up to bdda5fd5 need in order to
-	// find the same cycles. Later releases take the kind from this field.
+	// IsEnsure marks a call of Ensure. Releases up to a73f5387 store its kind as "lock".
 	IsEnsure bool `json:"ensure,omitempty"`
 }
 

@@ -113,7 +113,7 @@ func Parse(reply script.Reply) (v View) {
 		}
 	}
 	for _, r := range v.Reports {
-		r.setKindOfEnsure(KindEnsure)
+		r.setKindOfEnsure()
 	}
 	slices.SortFunc(v.Reports, func(a, b *Report) int { return strings.Compare(a.Client, b.Client) })
 	return v
