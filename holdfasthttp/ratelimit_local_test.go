@@ -46,8 +46,7 @@ func TestNewKeyIsLimitedWhileTheTableIsFull(t *testing.T) {
 		}
 		for i := range 3 { // Redis works again, but fails too often for the outage to end
 			c.drop("another")
-			time.Sleep(outageEnd - time.Minute)
-			synctest.Wait()
+			synctest.Sleep(outageEnd - time.Minute)
 			require.Equal(t, 1, admitted(c, "new"+strconv.Itoa(i), month, time.Now()))
 			require.Len(t, c.keys, maxLocalWindows, "one key was evicted")
 		}
@@ -96,8 +95,7 @@ func TestSweepFreesOnlyTheWindowsThatHaveEnded(t *testing.T) {
 		c := &localCounts{origin: time.Now()}
 		require.Equal(t, 1, admitted(c, "hourly", time.Hour, time.Now()))
 		require.Equal(t, 1, admitted(c, "brief", time.Second, time.Now()))
-		time.Sleep(sweepInterval)
-		synctest.Wait()
+		synctest.Sleep(sweepInterval)
 		require.Equal(t, 1, c.size)
 		require.Zero(t, admitted(c, "hourly", time.Hour, time.Now()))
 	})
@@ -114,8 +112,7 @@ func TestLocalCountsAreFreedAfterTheOutage(t *testing.T) {
 			require.Zero(t, admitted(c, "a", day, time.Now()), "nothing shows that Redis is back")
 
 			c.drop("another")
-			time.Sleep(outageEnd + sweepInterval)
-			synctest.Wait()
+			synctest.Sleep(outageEnd + sweepInterval)
 			require.Nil(t, c.keys)
 			require.Zero(t, c.size)
 			require.False(t, c.isRunning.Load())

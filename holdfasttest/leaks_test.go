@@ -43,8 +43,7 @@ func TestIdleClientClosesItsPubSubConnection(t *testing.T) {
 		_, err = server.Client().Lock("a").TryLock(t.Context(), holdfast.Wait(50*time.Millisecond))
 		require.ErrorIs(t, err, holdfast.ErrNotAcquired)
 
-		time.Sleep(sched.Linger + time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(sched.Linger + time.Millisecond)
 		require.EqualValues(t, whileWaiting.Load()-1, server.mini.CurrentConnectionCount())
 	})
 }

@@ -109,8 +109,7 @@ func unknown(_ context.Context, ls []*Lease) []Result {
 }
 
 func sleep(d time.Duration) {
-	time.Sleep(d) // in a bubble: the fake clock
-	synctest.Wait()
+	synctest.Sleep(d) // in a bubble: the fake clock
 }
 
 // Leases that are stopped before the first scan, in any order, are exactly those that aren't renewed.

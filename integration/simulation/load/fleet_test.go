@@ -293,8 +293,7 @@ func TestFleetSemaphoreSkipsRequestsThatDoNotFit(t *testing.T) {
 
 				before := f.usage()
 				require.NoError(t, addPermit())
-				time.Sleep(5 * fleetTrip)
-				synctest.Wait()
+				synctest.Sleep(5 * fleetTrip)
 				u := f.usageSince(before)
 				t.Logf("%.0f commands and %.0f messages", u.commands, u.messages)
 				assert.Equal(t, []int{large}, f.grants(), "the small request is served without a grace")

@@ -87,11 +87,9 @@ func (h *hub) count(commands ...string) *faultproxy.Fault {
 // requireLostAfter requires that the hub gives its connection up as unresponsive exactly after d.
 func (h *hub) requireLostAfter(d time.Duration) {
 	h.Helper()
-	time.Sleep(d - 1)
-	synctest.Wait()
+	synctest.Sleep(d - 1)
 	require.Empty(h, h.log.String())
-	time.Sleep(time.Nanosecond)
-	synctest.Wait()
+	synctest.Sleep(time.Nanosecond)
 	require.Contains(h, h.log.String(), "pub/sub connection is unresponsive")
 }
 

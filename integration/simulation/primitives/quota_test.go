@@ -336,8 +336,7 @@ func TestSettleRunsOnceDespiteFaults(t *testing.T) {
 				}
 			}
 			setFaults()
-			time.Sleep(2 * time.Minute)
-			synctest.Wait()
+			synctest.Sleep(2 * time.Minute)
 			d, err := q.Usage(s.Ctx)
 			require.NoError(s, err)
 			require.EqualValues(s, total-30*calls, d.Limits[0].Remaining)

@@ -145,8 +145,7 @@ func TestUnreachableServerIsLoggedOnce(t *testing.T) {
 		s.disconnect(c)
 		waiter := bubble.Async(func() (*holdfast.Hold, error) { return c.Lock("n").Lock(s.Ctx) })
 		warningsAfter := func(d time.Duration) int {
-			time.Sleep(d)
-			synctest.Wait()
+			synctest.Sleep(d)
 			return strings.Count(log.String(), "no reply, retrying")
 		}
 		require.Zero(s, warningsAfter(time.Second))

@@ -19,8 +19,7 @@ func TestAckTimerExpiresOnlyIfTheLatestWriteIsUnacknowledged(t *testing.T) {
 			}
 			synctest.Wait()
 			require.False(t, a.hasExpired())
-			time.Sleep(time.Nanosecond)
-			synctest.Wait()
+			synctest.Sleep(time.Nanosecond)
 			require.Equal(t, isUnacked, a.hasExpired())
 		})
 	}

@@ -50,8 +50,7 @@ func timeOut(t *testing.T, finished finishedConns, takes time.Duration) *fakeHan
 }
 
 func sleep(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 func TestFinishedConnectionGoesToOneDialOfItsAddress(t *testing.T) {

@@ -27,11 +27,9 @@ func TestWaitForLocalHoldIsLoggedAfterTenSeconds(t *testing.T) {
 		start(func() (hold.Impl, error) { return l.Lock(t.Context()) })
 		_, err = l.Lock(h.Context()) // makes the timer fire earlier as well
 		require.NoError(t, err)
-		time.Sleep(report.Stuck - time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(report.Stuck - time.Millisecond)
 		require.Empty(t, log.String())
-		time.Sleep(time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(time.Millisecond)
 		require.Contains(t, log.String(), "waiting for another hold of this process")
 	})
 }
@@ -48,8 +46,7 @@ func TestEachDeadlockWarningHasItsOwnRateLimit(t *testing.T) {
 		require.NoError(t, err)
 		for _, ctx := range []context.Context{t.Context(), outer.Context(), t.Context(), outer.Context()} {
 			start(func() (hold.Impl, error) { return l.Lock(ctx) })
-			time.Sleep(report.Stuck)
-			synctest.Wait()
+			synctest.Sleep(report.Stuck)
 		}
 		require.Equal(t, 1, strings.Count(log.String(), "waiting for another hold of this process"))
 		require.Equal(t, 1, strings.Count(log.String(), "waiting for itself?"))

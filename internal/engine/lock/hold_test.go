@@ -22,8 +22,7 @@ func TestContextReportsExpiryBeforeTheWatchdogCancelsIt(t *testing.T) {
 		require.NoError(t, err)
 		ctx := h.Context()
 		h.(*Hold).grant.lease.Close() // the watchdog's first step, which notifies nobody
-		time.Sleep(s.Lease)
-		synctest.Wait()
+		synctest.Sleep(s.Lease)
 		require.NoError(t, ctx.(*lease.Context).Context.Err(), "canceled before the first check")
 		require.ErrorIs(t, ctx.Err(), context.Canceled)
 		require.ErrorIs(t, context.Cause(ctx), errs.ErrLost)

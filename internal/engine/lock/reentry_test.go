@@ -130,8 +130,7 @@ func TestReentryIsSyncedOnlyAfterItsOwnDelay(t *testing.T) {
 		_, err = l.Lock(longLived.Context()) // must not postpone the sync
 		require.NoError(t, err)
 		require.Equal(t, before, s.sent())
-		time.Sleep(time.Microsecond)
-		synctest.Wait()
+		synctest.Sleep(time.Microsecond)
 		require.Equal(t, before+1, s.sent())
 		require.Equal(t, 3, s.lastCount())
 	})

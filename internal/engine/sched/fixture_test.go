@@ -86,8 +86,7 @@ func (f *fixture) close() {
 }
 
 func pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 func (f *fixture) subscribe(channel string) Subscription {

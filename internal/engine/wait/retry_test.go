@@ -71,8 +71,7 @@ func TestUnsubscribedWaiterPolls(t *testing.T) {
 				b.unconfirmed = true
 				ctx, cancel := context.WithCancel(t.Context())
 				c := b.start(ctx, b.blocking("a"))
-				time.Sleep(4*poll + time.Second)
-				synctest.Wait()
+				synctest.Sleep(4*poll + time.Second)
 				require.Equal(t, []time.Duration{0, poll, 2 * poll, 3 * poll, 4 * poll}, times(b.attempts()))
 				cancel()
 				synctest.Wait()
@@ -94,11 +93,9 @@ func TestTTLSchedulesTheNextAttempt(t *testing.T) {
 				})
 				b.unconfirmed = true
 				c := b.start(t.Context(), b.blocking("a"))
-				time.Sleep(3*(ttl+sched.Rounding) - time.Nanosecond)
-				synctest.Wait()
+				synctest.Sleep(3*(ttl+sched.Rounding) - time.Nanosecond)
 				require.False(t, c.done())
-				time.Sleep(time.Nanosecond)
-				synctest.Wait()
+				synctest.Sleep(time.Nanosecond)
 				require.True(t, c.done())
 				require.NoError(t, c.err)
 				require.Equal(t, []time.Duration{0, ttl + sched.Rounding, 2 * (ttl + sched.Rounding), 3 * (ttl + sched.Rounding)}, times(b.attempts()))
@@ -112,8 +109,7 @@ func TestZeroTTLCausesNoBusyLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(replies(Outcome{TTL: 0}, nil))
 		c := b.start(t.Context(), b.within("a", time.Second))
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		require.True(t, c.done())
 		require.ErrorIs(t, c.err, errs.ErrNotAcquired)
 		require.LessOrEqual(t, len(b.attempts()), 502)
@@ -134,8 +130,7 @@ func TestTemporaryErrorsAreRetriedWithBackoff(t *testing.T) {
 		cause := errors.New("the request was canceled")
 		ctx, cancel := context.WithCancelCause(t.Context())
 		c := b.start(ctx, b.blocking("a"))
-		time.Sleep(4 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(4 * time.Second)
 		ms := time.Millisecond
 		require.Equal(t, []time.Duration{0, 50 * ms, 150 * ms, 350 * ms, 750 * ms, 1550 * ms, 2550 * ms, 3550 * ms}, times(b.attempts()))
 
@@ -144,14 +139,12 @@ func TestTemporaryErrorsAreRetriedWithBackoff(t *testing.T) {
 		failing := b.handler
 		b.handler = replies(Outcome{TTL: time.Second - sched.Rounding}, nil)
 		b.mu.Unlock()
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		require.Equal(t, []time.Duration{4550 * ms}, times(b.attempts()))
 		b.mu.Lock()
 		b.handler = failing
 		b.mu.Unlock()
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		require.Equal(t, []time.Duration{5550 * ms, 5600 * ms, 5700 * ms, 5900 * ms}, times(b.attempts()))
 
 		cancel(cause)
@@ -175,8 +168,7 @@ func TestRecoveryEndsInAGrant(t *testing.T) {
 		b.mu.Lock()
 		b.handler = l.try
 		b.mu.Unlock()
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		require.True(t, c.done())
 		require.NoError(t, c.err)
 		b.requireIdle(t)
@@ -217,8 +209,7 @@ func TestNoReplyIsNeverReportedAsBusy(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				defer cancel()
 				fourth := b.start(ctx, b.blocking("fourth"))
-				time.Sleep(4 * time.Second)
-				synctest.Wait()
+				synctest.Sleep(4 * time.Second)
 				for i, c := range []*call{first, second, third, fourth} {
 					require.True(t, c.done())
 					require.ErrorIs(t, c.err, errs.ErrUnavailable)
@@ -262,8 +253,7 @@ func TestHangingAttemptEndsWithTheWait(t *testing.T) {
 		})
 		first := b.start(t.Context(), b.within("first", 2*time.Second))
 		second := b.start(t.Context(), b.within("second", time.Second))
-		time.Sleep(2 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(2 * time.Second)
 		for i, c := range []*call{first, second} {
 			require.True(t, c.done())
 			require.ErrorIs(t, c.err, errs.ErrUnavailable)
@@ -299,8 +289,7 @@ func TestShortWaitGetsAReply(t *testing.T) {
 			b := newFixture(slow(trip, Outcome{TTL: time.Hour}))
 			first := b.start(t.Context(), b.within("first", time.Millisecond))
 			second := b.start(t.Context(), b.within("second", time.Millisecond))
-			time.Sleep(2 * MinFirstAttempt)
-			synctest.Wait()
+			synctest.Sleep(2 * MinFirstAttempt)
 			for _, c := range []*call{first, second} {
 				require.True(t, c.done())
 				require.ErrorIs(t, c.err, errs.ErrNotAcquired)
@@ -313,8 +302,7 @@ func TestShortWaitGetsAReply(t *testing.T) {
 			b.created, b.handler = time.Now(), slow(time.Hour, Outcome{})
 			first = b.start(t.Context(), b.within("first", time.Millisecond))
 			second = b.start(t.Context(), b.within("second", time.Millisecond))
-			time.Sleep(2 * MinFirstAttempt)
-			synctest.Wait()
+			synctest.Sleep(2 * MinFirstAttempt)
 			for _, c := range []*call{first, second} {
 				require.True(t, c.done())
 				require.ErrorIs(t, c.err, errs.ErrUnavailable)
@@ -338,8 +326,7 @@ func TestAttemptAtTheDeadlineReportsBusy(t *testing.T) {
 		later := b.start(t.Context(), b.within("b", time.Second+time.Millisecond))
 		time.Sleep(time.Second - 5*time.Millisecond)
 		b.publish()
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		for _, c := range append(calls, later) {
 			require.True(t, c.done())
 			require.ErrorIs(t, c.err, errs.ErrNotAcquired)
@@ -401,8 +388,7 @@ func TestWaitEndsWithAFinalAttempt(t *testing.T) {
 		c := b.start(t.Context(), b.within("a", 2*time.Second))
 		time.Sleep(time.Second)
 		l.free() // without a message
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		require.True(t, c.done())
 		require.NoError(t, c.err, "a free lock was reported as busy")
 		require.Equal(t, []time.Duration{0, 2 * time.Second}, times(b.attempts()))
@@ -413,8 +399,7 @@ func TestWaitEndsWithAFinalAttempt(t *testing.T) {
 		b.unconfirmed, b.handler = false, l.try
 		c = b.start(t.Context(), b.within("a", 2*time.Second))
 		require.Len(t, b.attempts(), 2)
-		time.Sleep(2 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(2 * time.Second)
 		require.True(t, c.done())
 		require.ErrorIs(t, c.err, errs.ErrNotAcquired)
 		require.Len(t, b.attempts(), 1)
@@ -434,8 +419,7 @@ func TestFinalAttemptHasAShortTimeout(t *testing.T) {
 		})
 		b.unconfirmed = true
 		c := b.start(t.Context(), b.within("a", time.Second))
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		require.True(t, c.done())
 		require.Equal(t, time.Second+MinLaterAttempt, c.at)
 		require.ErrorIs(t, c.err, errs.ErrUnavailable)
@@ -456,8 +440,7 @@ func TestReleaseIsSeenIfSubscribedAtTheDeadline(t *testing.T) {
 			}
 			c := b.start(t.Context(), b.within("a", time.Second))
 			l.free() // without a message
-			time.Sleep(time.Second)
-			synctest.Wait()
+			synctest.Sleep(time.Second)
 			require.True(t, c.done())
 			require.NoError(t, c.err, "a free lock was reported as busy")
 			b.requireIdle(t)
@@ -465,8 +448,7 @@ func TestReleaseIsSeenIfSubscribedAtTheDeadline(t *testing.T) {
 			l.ttl = time.Hour
 			b.attempts()
 			c = b.start(t.Context(), b.within("a", time.Second))
-			time.Sleep(time.Second)
-			synctest.Wait()
+			synctest.Sleep(time.Second)
 			require.True(t, c.done())
 			require.ErrorIs(t, c.err, errs.ErrNotAcquired)
 			require.Len(t, b.attempts(), 2)
@@ -487,8 +469,7 @@ func TestFailedFinalAttemptIsNotReportedAsBusy(t *testing.T) {
 			})
 			b.unconfirmed = true
 			c := b.start(t.Context(), b.within("a", time.Second))
-			time.Sleep(time.Second)
-			synctest.Wait()
+			synctest.Sleep(time.Second)
 			require.True(t, c.done())
 			require.ErrorIs(t, c.err, failure)
 			require.NotErrorIs(t, c.err, errs.ErrNotAcquired)
@@ -537,8 +518,7 @@ func TestWithoutChannelTTLAndPollScheduleAttempts(t *testing.T) {
 		spec := b.blocking("a")
 		spec.Channel = ""
 		c := b.start(t.Context(), spec)
-		time.Sleep(10 * poll)
-		synctest.Wait()
+		synctest.Sleep(10 * poll)
 		require.True(t, c.done())
 		require.NoError(t, c.err)
 		at := poll + 30*time.Millisecond + sched.Rounding

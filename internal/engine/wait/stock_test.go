@@ -58,8 +58,7 @@ func inBubble(t *testing.T, order Order, test func(t *testing.T, s *stock)) {
 func settle() { pass(5 * roundTrip) }
 
 func pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 // with calls f with the server's state locked.
