@@ -57,6 +57,21 @@ func ExampleClient_Idempotent() {
 	// receipt 17 true <nil>
 }
 
+// Replayed tells the call that did the work from its duplicates.
+func ExampleResult() {
+	client := exampleClient()
+	defer client.Close()
+
+	name := "example:signup:" + rand.Text()
+	create := func(context.Context) ([]byte, error) { return []byte("account 7"), nil }
+	for range 2 {
+		if result, err := client.Idempotent(context.Background(), name, time.Hour, create); err == nil && !result.Replayed {
+			fmt.Println("new:", string(result.Value))
+		}
+	}
+	// Output: new: account 7
+}
+
 // The job is due at every full 10 ms. Module schedule has cron expressions.
 func ExampleJob() {
 	client := exampleClient()
