@@ -98,10 +98,10 @@ func (b *browser) await(expression string) {
 	}, "never true: %s", expression)
 }
 
-// read blocks until condition is true, and returns the value that another JavaScript expression has at that moment.
+// read blocks until the page is loaded and condition is true, and returns the value that another JavaScript expression has at that moment.
 func read[T any](b *browser, condition, expression string) T {
 	b.t.Helper()
-	quoted, err := json.Marshal("(" + condition + ") ? [" + expression + "] : []")
+	quoted, err := json.Marshal(isLoaded + "(" + condition + ") ? [" + expression + "] : []")
 	require.NoError(b.t, err)
 	var reply struct{ Result struct{ Value []T } }
 	redistest.Eventually(b.t, func() bool {
