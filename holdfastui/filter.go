@@ -79,7 +79,7 @@ func (r reading) allowsGap(name string) bool {
 	case r.hash != "":
 		return strings.HasSuffix(hashOf(name), r.hash)
 	case r.hasGap:
-		return !fitsCaption(name) || strings.Contains(name, "…")
+		return strings.Contains(shortName(name), "…")
 	}
 	return true
 }

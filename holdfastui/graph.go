@@ -3,6 +3,7 @@ package holdfastui
 import (
 	"fmt"
 	"slices"
+	"unicode"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/inspect"
@@ -12,9 +13,10 @@ import (
 const (
 	figureWidth = 330
 	nodeWidth   = 290
-	nodeHeight  = 30
-	rowHeight   = 62
-	maxCaption  = 36 // characters
+	nodeHeight  = 30 // with one line
+	lineHeight  = 16 // as in page.html
+	arrowLength = 32
+	maxColumns  = 36 // of a line
 	maxNodes    = 8
 	maxCycles   = 3
 	maxChains   = 3
@@ -40,9 +42,10 @@ type figure struct {
 
 // node is a process or a name.
 type node struct {
-	Title  string
-	IsName bool
-	Y      int
+	Title   string
+	Caption []string // the lines of the title, escaped
+	IsName  bool
+	Y       int
 
 	verb string // labels the arrow to the next node
 }
@@ -127,10 +130,33 @@ func (f figure) layOut() figure {
 		gap := node{Title: "… " + count((tail-head)/2, "more name") + " …", verb: "held by"}
 		f.Nodes = slices.Concat(f.Nodes[:head], []node{gap}, f.Nodes[tail:])
 	}
+	y := 1
 	for i := range f.Nodes {
-		f.Nodes[i].Y = i*rowHeight + 1
+		n := &f.Nodes[i]
+		n.Caption = wrap(text(shortName(n.Title))) // as in the tables, so that a reader can match them
+		n.Y = y
+		y = n.bottom() + arrowLength
 	}
 	return f
+}
+
+// wrap splits s into lines that fit into a node. Characters beyond Latin, Greek and Cyrillic may take two columns.
+func wrap(s string) (lines []string) {
+	const lastNarrow = 0x52f
+	start, columns := 0, 0
+	for i, r := range s {
+		width := 1
+		if unicode.Is(unicode.Mn, r) { // a mark stays with its letter
+			width = 0
+		} else if r > lastNarrow {
+			width = 2
+		}
+		if columns += width; columns > maxColumns {
+			lines = append(lines, s[start:i])
+			start, columns = i, width
+		}
+	}
+	return append(lines, s[start:])
 }
 
 // Arrows returns an arrow from each node to the next. In a cycle, the last arrow leads back along the right side.
@@ -138,8 +164,8 @@ func (f figure) Arrows() (arrows []arrow) {
 	const x, right = 40, nodeWidth + 1
 	last := f.Nodes[len(f.Nodes)-1]
 	for _, n := range f.Nodes[:len(f.Nodes)-1] {
-		path := fmt.Sprintf("M%d %d V%d", x, n.Y+nodeHeight, n.Y+rowHeight)
-		arrows = append(arrows, arrow{Path: path, Label: n.verb, X: x + 14, Y: n.Y + nodeHeight + 20, Waits: !n.IsName})
+		path := fmt.Sprintf("M%d %d V%d", x, n.bottom(), n.bottom()+arrowLength)
+		arrows = append(arrows, arrow{Path: path, Label: n.verb, X: x + 14, Y: n.bottom() + 20, Waits: !n.IsName})
 	}
 	if f.isCycle {
 		path := fmt.Sprintf("M%d %d H%d V%d H%d", right, last.Y+nodeHeight/2, figureWidth-4, 1+nodeHeight/2, right)
@@ -150,11 +176,13 @@ func (f figure) Arrows() (arrows []arrow) {
 
 // ViewBox returns the SVG attribute of that name.
 func (f figure) ViewBox() string {
-	return fmt.Sprintf("0 0 %d %d", figureWidth, (len(f.Nodes)-1)*rowHeight+nodeHeight+2)
+	return fmt.Sprintf("0 0 %d %d", figureWidth, f.Nodes[len(f.Nodes)-1].bottom()+1)
 }
 
-// Size returns the width and the height of a node.
-func (node) Size() [2]int { return [2]int{nodeWidth, nodeHeight} }
+// Width returns the width of the node's box.
+func (node) Width() int { return nodeWidth }
 
-// Caption returns as much of the title as fits into the node.
-func (n node) Caption() string { return caption(n.Title) }
+// Height returns the height of the node's box, which grows with its caption.
+func (n node) Height() int { return nodeHeight + (len(n.Caption)-1)*lineHeight }
+
+func (n node) bottom() int { return n.Y + n.Height() }

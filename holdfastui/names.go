@@ -17,40 +17,13 @@ import (
 // stands for the middle, so that different names look different.
 func shortName(name string) string {
 	const head, tail = 60, 40 // bytes
+	const digits = 6
 	if abbreviate(name) == name {
 		return name
 	}
-	return name[:runeStart(name, head)] + gapOf(name) + name[runeStart(name, len(name)-tail):]
-}
-
-// caption is like shortName for a node of a figure, which has less room. Its result is escaped.
-func caption(title string) string {
-	if fitsCaption(title) {
-		return text(title)
-	}
-	middle := gapOf(title)
-	room := (maxCaption - utf8.RuneCountInString(middle)) / 2
-	chars := strings.Split(title, "")
-	head, tail := chars[:min(room, len(chars))], chars[max(len(chars)-room, 0):]
-	for width(strings.Join(head, "")) > room {
-		head = head[:len(head)-1]
-	}
-	for width(strings.Join(tail, "")) > room {
-		tail = tail[1:]
-	}
-	return text(strings.Join(head, "") + middle + strings.Join(tail, ""))
-}
-
-func fitsCaption(s string) bool { return width(s) <= maxCaption }
-
-// width returns the number of characters that the page shows for s.
-func width(s string) int { return utf8.RuneCountInString(text(s)) }
-
-// gapOf returns what stands for the middle of a name.
-func gapOf(name string) string {
-	const digits = 6
 	hash := hashOf(name)
-	return "…" + hash[len(hash)-digits:] + "…"
+	middle := "…" + hash[len(hash)-digits:] + "…"
+	return name[:runeStart(name, head)] + middle + name[runeStart(name, len(name)-tail):]
 }
 
 // hashOf returns the hash with which a report abbreviates a long name. The name may be abbreviated already.

@@ -1,6 +1,7 @@
 package observability
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -47,6 +48,35 @@ func TestCaptionsOfNamesThatDifferInTheMiddleDiffer(t *testing.T) {
 			for _, caption := range captions {
 				require.Len(t, filter(b, url, caption), 1, caption)
 			}
+		})
+	}
+}
+
+func TestCaptionsFitAndReadAsTheNamesInTheTable(t *testing.T) {
+	t.Parallel()
+	for kind, format := range map[string]string{
+		"Japanese": "請求書の月次締め処理東京都第%d営業部の顧客別売上集計と確認用",
+		"tenants":  "billing:invoice:tenant-000%d:monthly-statement",
+		"markup":   "<b>bold</b> &amp; </text><script>alert(%d)</script> and more",
+		"long":     strings.Repeat("n", 150) + "%d" + strings.Repeat("n", 150),
+	} {
+		t.Run(kind, func(t *testing.T) {
+			b, _ := startDeadlock(t, fmt.Sprintf(format, 1), fmt.Sprintf(format, 2))
+			// A machine may lack a Japanese font. In such a font, each character is as wide as the font's size.
+			shown := read[struct {
+				Names, Captions []string
+				Fit             []bool
+			}](b, `document.querySelector("figure.deadlock") && `+tableNames+`.length == 2`, `{names: `+tableNames+`,
+				captions: [...document.querySelectorAll("figure.deadlock a text")].map(e => e.textContent),
+				fit: [...document.querySelectorAll("figure.deadlock rect + text")].map(text => {
+					const box = text.previousElementSibling.getBBox(), used = text.getBBox(), size = parseFloat(getComputedStyle(text).fontSize);
+					const widths = [...text.childNodes].map(line => size * (line.textContent.match(/[\u3040-\u9fff]/g)?.length ?? 0));
+					return used.x + Math.max(used.width, ...widths) <= box.width && used.y + used.height <= box.height;
+				})}`)
+			b.screenshot("captions-" + kind)
+			require.Equal(t, []bool{true, true, true, true}, shown.Fit)
+			require.ElementsMatch(t, shown.Names, shown.Captions)
+			require.NotEqual(t, shown.Captions[0], shown.Captions[1])
 		})
 	}
 }
