@@ -44,7 +44,7 @@ const policy = "default-src 'none'; style-src 'self'; script-src 'self'; connect
 // for any text. The page escapes backslashes and invisible characters as Go does, and a hash stands for the middle of a long name.
 // In the table of names, "Queued clients" counts clients, and "Waiting" counts the calls that are known to wait.
 //
-// A scan supplies the names, their order and the totals. An update reads its rows again in batches, which browsers with the same
+// A scan supplies the names and their order. An update reads its rows again in batches, which browsers with the same
 // filter and page share. Rarer scans find other prefixes, and the failing jobs that a filter excludes. All this takes about a tenth of
 // the time for each filter in use, and up to a twentieth for each further page of it. So on a large database a new name can take a
 // minute or two to appear, and a failing job that the filter excludes almost three. A filter with \ or … counts as up to three filters.

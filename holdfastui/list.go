@@ -25,6 +25,7 @@ type list struct {
 	Oldest     *holdfast.Info // the name with the oldest hold, other than that of a leader or a job; nil if it is unknown, or wasn't read again
 	Incomplete bool
 	LacksJobs  bool
+	IsOutdated bool      // most names of this page are gone since the scan, so the rows contradict the totals
 	ReadAt     time.Time // of the rows, by the server's clock; zero if there are none
 	missing    missing
 	locks      locks // all keys that were read again, also unused keys
@@ -36,7 +37,7 @@ type list struct {
 }
 
 // list returns the given page of the names that match filter, the problems first. A scan and the reports supply the names, their order and
-// the totals. The scan can be over a minute old, so whatever the page shows of a name is read again.
+// the totals of several pages. The scan can be over a minute old, so whatever the page shows of a name is read again.
 func (h *handler) list(ctx context.Context, filter string, page int, all holdfast.Waits) *list {
 	readings := readingsOf(filter)
 	names, jobs := h.scanFor(ctx, readings), &scan{}

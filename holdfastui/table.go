@@ -60,17 +60,22 @@ func (t *table) fill(ctx context.Context, readings []reading, all holdfast.Waits
 		}
 	}
 	t.reread(ctx, readings, keys)
+	for _, key := range shown {
+		if e := t.byKey[key]; e.isListed {
+			t.Rows = append(t.Rows, e.row)
+		}
+	}
+	// The totals of a single page must agree with its rows. But if most rows are gone, others that only a new scan can find may have
+	// taken their place, so the page can't say how many names there are.
+	t.IsOutdated = 2*len(t.Rows) < len(shown) && !t.missing.hasNames()
+	countsRows := t.Pages == 1 && !t.IsOutdated
 	for _, e := range counted {
-		if e.reportedKind != "" { // unlike a scan, a report never showed that the name is in use
+		// Unlike a scan, a report never showed that the name is in use.
+		if countsRows || e.reportedKind != "" {
 			e = t.byKey[e.Key]
 		}
 		if e.isListed {
 			t.count(e.row)
-		}
-	}
-	for _, key := range shown {
-		if e := t.byKey[key]; e.isListed {
-			t.Rows = append(t.Rows, e.row)
 		}
 	}
 	entries := t.sorted()

@@ -65,6 +65,32 @@ func TestSummaryDropsADeadlockThatHasEndedWhileAScanIsReused(t *testing.T) {
 	await(t, h, "/", "Nothing is held")
 }
 
+func TestTotalsAgreeWithTheRowsWhileAScanIsReused(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		names, gone int
+		want        string
+	}{{4, 1, "3 names 0 waited for 3 held"}, {4, 4, "Most names"}, {pageSize + 1, 1, "101 names"}, {pageSize + 1, pageSize, "Most names"}} {
+		t.Run(fmt.Sprint(c.gone, "-of-", c.names), func(t *testing.T) {
+			client := open(t, redistest.For(t).URL(), holdfast.WithPrefix(t.Name()+":"), holdfast.WithoutReports())
+			var holds []*holdfast.Hold
+			for i := range c.names {
+				holds = append(holds, lock(t, client, fmt.Sprintf("n%03d", i)))
+			}
+			h := slowMachineHandler(client)
+			require.Contains(t, totals(get(h, "/")), fmt.Sprint(c.names, " held"))
+			keepScans(h)
+			for _, hold := range holds[:c.gone] {
+				require.NoError(t, hold.Unlock(t.Context()))
+			}
+			clear(h.lists.results)
+			shown := totals(get(h, "/"))
+			require.Contains(t, shown, c.want)
+			require.Equal(t, c.want != "Most names", strings.Contains(shown, "held"), shown)
+		})
+	}
+}
+
 // awaitScan returns a handler whose first page has a text in its totals, and which keeps the scan of that page.
 func awaitScan(t *testing.T, c *holdfast.Client, target, total string) (h *handler) {
 	t.Helper()

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
@@ -20,6 +21,12 @@ import (
 // The tests in this file make the page's three sources disagree: the scan, the reports, and the locks themselves.
 
 const mainText = `document.querySelector("main").innerText`
+
+const (
+	// replaceHolder is a script that gives a lock to another holder, such as newcomer, which never reports.
+	replaceHolder = `redis.call('DEL', KEYS[1]) return redis.call('HSET', KEYS[1], ARGV[1], 1)`
+	newcomer      = "newcomer/8743c9c0-0795-4907-87fd-6c719a6b4586:1:1"
+)
 
 var quiet = holdfast.WithLogger(slog.New(slog.DiscardHandler))
 
@@ -83,6 +90,21 @@ func TestRestartBetweenTwoUpdatesDiscardsTheScan(t *testing.T) {
 	require.NotContains(t, read[string](b, isLoaded+`true`, mainText), "61 held")
 }
 
+// Until the page learns of a restart, Redis only seems to have lost its data. FLUSHALL makes that state last.
+// TestTotalsAgreeWithTheRowsWhileAScanIsReused in holdfastui also covers a machine that is too slow to reuse the scan.
+func TestTotalsThatTheRowsContradictAreNotShown(t *testing.T) {
+	t.Parallel()
+	b, srv, _ := openPageWithSlowScan(t)
+	admin := srv.Client(t, clienttest.NoTimeouts)
+	require.NoError(t, admin.Del(t.Context(), "order:0").Err())
+	assert.Regexp(t, `^60 names\s+0 waited for\s+60 held`, read[string](b, tableNames+`.length == 60`, textOf("#totals")))
+
+	require.NoError(t, admin.FlushAll(t.Context()).Err())
+	shown := read[string](b, tableNames+`.length == 0`, mainText)
+	b.screenshot("emptied")
+	require.NotRegexp(t, `\d (held|names)`, shown)
+}
+
 func TestLockWinsOverAnOldReport(t *testing.T) {
 	t.Parallel()
 	for _, isHandedOver := range []bool{true, false} {
@@ -114,8 +136,7 @@ func TestLockWinsOverAnOldReport(t *testing.T) {
 				require.NoError(t, first.Unlock(t.Context()))
 				holder = redistest.Receive(t, granted, "the next holder")
 			} else {
-				const replace = `redis.call('DEL', KEYS[1]) return redis.call('HSET', KEYS[1], ARGV[1], 1)`
-				require.NoError(t, srv.Client(t).Eval(t.Context(), replace, []string{"order:42"}, "newcomer/8743c9c0-0795-4907-87fd-6c719a6b4586:1:1").Err())
+				require.NoError(t, srv.Client(t).Eval(t.Context(), replaceHolder, []string{"order:42"}, newcomer).Err())
 			}
 			for _, page := range []struct{ query, holder string }{{"", "#locks"}, {"?lock=order:42", "#holders"}} {
 				b.open(url + page.query)
