@@ -88,6 +88,16 @@ func (r row) HasSeveralProcesses() bool {
 	return slices.ContainsFunc(r.LongHolds, func(h inspect.LongHold) bool { return h.Client != r.LongHolds[0].Client })
 }
 
+// TakenAt returns each line of code that has taken a reported hold, the oldest hold's first.
+func (r row) TakenAt() (lines []string) {
+	for _, h := range r.LongHolds {
+		if !slices.Contains(lines, h.Where) {
+			lines = append(lines, h.Where)
+		}
+	}
+	return lines
+}
+
 // Problem returns the text of the tag for a problem with the name's holders, or "". A job has its own tags.
 func (r row) Problem() string {
 	switch r.status {

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-go/holdfast/inspect"
 )
 
-// maxQueues is the number of rows in the overview's table of waits.
+// maxQueues is the number of names in the overview's table of waits.
 const maxQueues = 20
 
 // summary is the reported waits, by name.
@@ -25,11 +25,11 @@ type summary struct {
 // queue is the calls that wait for one name.
 type queue struct {
 	inspect.Bottleneck
-	Rows []queueRow // one for the readers behind a waiting writer, and one for all other calls
+	Rows []queueRow // one for each line of code; readers behind a waiting writer have their own
 	Next string     // the name that its holders wait for, or ""
 }
 
-// queueRow is calls that wait for one name for the same reason.
+// queueRow is calls that wait for one name at the same line, and for the same reason.
 type queueRow struct {
 	Oldest  holdfast.SlowWait
 	Calls   int
@@ -38,12 +38,14 @@ type queueRow struct {
 
 // newQueueRows returns the rows of waits, which are ordered by age.
 func newQueueRows(waits []holdfast.SlowWait) (rows []queueRow) {
-	for _, behindWriter := range []bool{false, true} {
-		same := slices.DeleteFunc(slices.Clone(waits), func(w holdfast.SlowWait) bool { return w.BehindWriter != behindWriter })
-		if len(same) == 0 {
-			continue
+	for len(waits) > 0 {
+		oldest := waits[0]
+		isSame := func(w holdfast.SlowWait) bool {
+			return w.Where == oldest.Where && w.BehindWriter == oldest.BehindWriter
 		}
-		row := queueRow{Oldest: same[0], Waiters: waiters(same)}
+		same := slices.DeleteFunc(slices.Clone(waits), func(w holdfast.SlowWait) bool { return !isSame(w) })
+		waits = slices.DeleteFunc(slices.Clone(waits), isSame)
+		row := queueRow{Oldest: oldest, Waiters: waiters(same)}
 		for _, w := range same {
 			row.Calls += w.Count
 		}

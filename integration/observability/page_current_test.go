@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
@@ -69,6 +70,33 @@ func TestRowsAreCurrentWhileAScanIsReused(t *testing.T) {
 	awaitUpdate(b)
 	awaitUpdate(b) // the first may have begun before the changes
 	b.await(`window.verdict ??= (/order:42.*next/.test(` + rows + `) && ` + listedNames + ` == "order:42" && document.querySelector("#totals").innerText.includes("Counted"))`)
+}
+
+func TestOverviewGivesEachLineOfCode(t *testing.T) {
+	t.Parallel()
+	url := redistest.Start(t).URL()
+	api, worker := clienttest.Open(t, url, holdfast.WithLabel("api")), clienttest.Open(t, url, holdfast.WithLabel("worker"))
+	lock(t, clienttest.Open(t, url), "order:42")
+	_, err := api.RWLock("prices").Read().Lock(t.Context())
+	require.NoError(t, err)
+	_, err = worker.RWLock("prices").Read().Lock(t.Context())
+	require.NoError(t, err)
+	var calls sync.WaitGroup // until the test ends
+	t.Cleanup(calls.Wait)
+	calls.Go(func() { _, _ = api.Lock("order:42").Lock(t.Context()) })
+	calls.Go(func() { _, _ = worker.Lock("order:42").Lock(t.Context()) })
+
+	b, _ := openPage(t, api)
+	isReported := textOf("#bottleneck") + `.includes("2 of 2") && !` + textOf("#limits") + `.includes("unknown")`
+	shown := read[struct{ Waiters, Readers []string }](b, isReported, `{
+		waiters: [...document.querySelectorAll('#waits [data-label="Waiters"]')].map(e => e.innerText).sort(),
+		readers: [...document.querySelectorAll('#locks [data-key="prices"] code')].map(e => e.innerText)}`)
+	b.screenshot("lines")
+	assert.Len(t, slices.Compact(shown.Readers), 2)
+	require.Len(t, shown.Waiters, 2)
+	require.Regexp(t, `^api \S+_test.go:\d+$`, shown.Waiters[0])
+	require.Regexp(t, `^worker \S+_test.go:\d+$`, shown.Waiters[1])
+	require.NotEqual(t, strings.Fields(shown.Waiters[0])[1], strings.Fields(shown.Waiters[1])[1])
 }
 
 func TestSelectionStaysWithItsName(t *testing.T) {
