@@ -25,7 +25,7 @@ var (
 )
 
 const (
-	// spoiledRest is how long the first result that an outage has spoiled is reused. It ends before a page's next update.
+	// spoiledRest is how long the first result that an outage has spoiled is reused. It ends before a page's next regular update.
 	spoiledRest = time.Second
 	// spoiledRestFactor is the rest factor if the previous result was spoiled too, because Redis may be overloaded.
 	spoiledRestFactor = 2

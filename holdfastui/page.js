@@ -1,6 +1,10 @@
 // Updates the content every two seconds. The server renders and escapes everything.
 const interval = 2000;
 
+// A client takes up to two seconds to report a hold. When a name loses its age, quick updates cover that time, so that no interval adds to it.
+const quickInterval = 500, quickUpdates = 5;
+let quickUpdatesLeft = document.querySelector("[data-age=unknown]") ? quickUpdates : 0;
+
 // byKey returns the children of a node by what identifies them across updates: their kind, ID, data-key or target, and then their order.
 function byKey(parent) {
   const children = new Map(), counts = new Map();
@@ -50,7 +54,11 @@ function show(fresh) {
   const href = document.activeElement.getAttribute("href");
   const links = () => [...document.querySelectorAll("main a")].filter((a) => a.getAttribute("href") === href);
   const place = links().indexOf(document.activeElement);
+  const aged = [...document.querySelectorAll("[data-age=known]")];
   patch(document.querySelector("main"), fresh);
+  if (aged.some((element) => element.dataset.age === "unknown")) {
+    quickUpdatesLeft = quickUpdates;
+  }
   if (place >= 0 && !links().includes(document.activeElement)) {
     (links()[place] ?? links().at(-1))?.focus({ preventScroll: true });
   }
@@ -75,7 +83,11 @@ async function update() {
     [offline.hidden, paused.hidden] = [false, true];
   }
   clearTimeout(late);
-  setTimeout(update, interval);
+  scheduleUpdate();
 }
 
-setTimeout(update, interval);
+function scheduleUpdate() {
+  setTimeout(update, quickUpdatesLeft-- > 0 ? quickInterval : interval);
+}
+
+scheduleUpdate();

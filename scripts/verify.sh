@@ -49,6 +49,7 @@ part_integration() {
   local packages
   packages=$(go list ./integration/... | grep -vE '/integration/(simulation|failovers|topologies|redisson|outages|replicas|containers|envoy)' | tr '\n' ' ')
   step "integration" env PKGS="$packages ./test/bench/peers" scripts/test.sh
+  step "the page after a handover" env PKGS=./integration/observability scripts/test.sh -tags verify -run '^TestNewHolderHasItsAge'
 }
 
 part_redisson() { step "redisson" env -u HOLDFAST_REDISSON PKGS=./integration/redisson scripts/test.sh -tags verify ${RUN:+-v -run "$RUN"}; }

@@ -72,6 +72,22 @@ func TestRowsAreCurrentWhileAScanIsReused(t *testing.T) {
 	b.await(`window.verdict ??= (/order:42.*next/.test(` + rows + `) && ` + listedNames + ` == "order:42" && document.querySelector("#totals").innerText.includes("Counted"))`)
 }
 
+// The new holder never reports its hold, which must not keep the page at its quick pace.
+func TestUpdatesAreQuickOnlyJustAfterAHandover(t *testing.T) {
+	t.Parallel()
+	srv := redistest.Start(t)
+	c := clienttest.Open(t, srv.URL(), quiet)
+	lock(t, c, "order:42")
+	b, _ := openPage(t, c)
+	b.await(`document.querySelector("#locks code")`)
+	b.await(`(window.delays = [], window.schedule = setTimeout.bind(window),
+		window.setTimeout = (f, delay) => (f == update && delays.push(delay), schedule(f, delay)))`)
+	b.await(`delays.at(-1) == 2000 && (delays = [])`)
+	require.NoError(t, srv.Client(t).Eval(t.Context(), replaceHolder, []string{"order:42"}, newcomer).Err())
+	delays := read[string](b, textOf("#limits")+`.includes("unknown") && delays.at(-1) == 2000`, `delays.join()`)
+	require.Regexp(t, `^(2000,)*(500,){5}2000`, delays)
+}
+
 func TestOverviewGivesEachLineOfCode(t *testing.T) {
 	t.Parallel()
 	url := redistest.Start(t).URL()
