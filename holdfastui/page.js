@@ -91,3 +91,6 @@ function scheduleUpdate() {
 }
 
 scheduleUpdate();
+
+// Back and Forward may bring back the page as it was left, with the next filter in its box. If they load it again, autocomplete="off" applies.
+addEventListener("pageshow", (event) => event.persisted && document.querySelector("form").reset());
