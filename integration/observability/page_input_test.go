@@ -1,8 +1,10 @@
 package observability
 
 import (
+	"fmt"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
@@ -28,5 +30,46 @@ func TestFilterAgreesWithTheTableAfterBack(t *testing.T) {
 			awaitUpdate(b) // the form is restored after the page has loaded
 			require.Equal(t, "sem", read[string](b, `true`, `document.querySelector("input").value`))
 		})
+	}
+}
+
+// dragOver drags the mouse from a number of pixels left of an element's text to the end of that text, and returns the selection.
+func dragOver(b *browser, selector string, distance float64) string {
+	element := fmt.Sprintf(`[...document.querySelectorAll(%q)].at(-1)`, selector)
+	box := read[struct{ Left, Right, Top, Bottom float64 }](b, element, `(range => {
+		getSelection().removeAllRanges();
+		`+element+`.scrollIntoView({block: "center"});
+		range.selectNode(`+element+`.firstChild);
+		return range.getBoundingClientRect().toJSON();
+	})(new Range())`)
+	mouse := func(event string, x float64) {
+		call[struct{}](b, "Input.dispatchMouseEvent", `{"type": %q, "x": %f, "y": %f, "button": "left", "clickCount": 1}`, event, x, (box.Top+box.Bottom)/2)
+	}
+	mouse("mousePressed", box.Left-distance)
+	mouse("mouseMoved", (box.Left+box.Right)/2)
+	mouse("mouseMoved", box.Right-1)
+	mouse("mouseReleased", box.Right-1)
+	return read[string](b, `true`, `getSelection().toString()`)
+}
+
+func TestDragFromLeftOfANameSelectsOnlyThatName(t *testing.T) {
+	t.Parallel()
+	b, url := startDeadlock(t, "order:42", "order:43")
+	for query, selectors := range map[string][]string{
+		"":               {"#locks td:first-child a", "#waits td:first-child a"},
+		"?lock=order:42": {"#holders td:first-child", "#holds td:first-child", "#waits td:first-child"},
+	} {
+		b.open(url + query)
+		b.await(fmt.Sprintf(isLoaded+`location.search == %q && document.querySelector("figure.deadlock")`, query))
+		b.await(`window.fetch = () => new Promise(() => {})`) // an update could move the name
+		for _, width := range []int{desktopWidth, phoneWidth} {
+			b.resize(width)
+			for _, selector := range selectors {
+				name := read[string](b, `true`, fmt.Sprintf(`[...document.querySelectorAll(%q)].at(-1).firstChild.data`, selector))
+				for _, distance := range []float64{2, 10} {
+					assert.Equal(t, name, dragOver(b, selector, distance), "%s%s at width %d, from %v px", query, selector, width, distance)
+				}
+			}
+		}
 	}
 }
