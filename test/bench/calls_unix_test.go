@@ -43,35 +43,35 @@ var calls = []call{
 			return err
 		}
 		return h.Unlock(ctx)
-	}, 68},
+	}, 54},
 	{"Do", func(ctx context.Context, c *holdfast.Client, name string) error {
 		return c.Lock(name).Do(ctx, nothing)
-	}, 80},
+	}, 64},
 	{"fenced", func(ctx context.Context, c *holdfast.Client, name string) error {
 		return c.FencedLock(name).Do(ctx, nothing)
-	}, 89},
+	}, 72},
 	{"fair", func(ctx context.Context, c *holdfast.Client, name string) error {
 		return c.FairLock(name).Do(ctx, nothing)
-	}, 110},
+	}, 94},
 	{"write", func(ctx context.Context, c *holdfast.Client, name string) error {
 		return c.RWLock(name).Write().Do(ctx, nothing)
-	}, 104},
+	}, 83},
 	{"read", func(ctx context.Context, c *holdfast.Client, name string) error {
 		return c.RWLock(name).Read().Do(ctx, nothing)
-	}, 102},
+	}, 84},
 	{"multi", func(ctx context.Context, c *holdfast.Client, name string) error {
 		return c.MultiLock(c.Lock(name+":a"), c.Lock(name+":b")).Do(ctx, nothing)
-	}, 230},
+	}, 205},
 	{"permit", func(ctx context.Context, c *holdfast.Client, name string) error {
 		return c.ExpirableSemaphore(name).WithLimit(3).Do(ctx, nothing)
-	}, 136},
+	}, 126},
 	{"semaphore", func(ctx context.Context, c *holdfast.Client, name string) error {
 		s := c.Semaphore(name).WithDefault(3)
 		if err := s.Acquire(ctx, 1); err != nil {
 			return err
 		}
 		return s.Release(ctx, 1)
-	}, 125},
+	}, 116},
 	{"latch", func(ctx context.Context, c *holdfast.Client, name string) error {
 		l := c.Latch(name)
 		_, err := l.TrySetCount(ctx, 1)
@@ -88,7 +88,7 @@ var calls = []call{
 	{"Idempotent", func(ctx context.Context, c *holdfast.Client, name string) error {
 		_, err := c.Idempotent(ctx, name, time.Minute, func(context.Context) ([]byte, error) { return nil, nil }, holdfast.Wait(time.Minute))
 		return err
-	}, 395},
+	}, 385},
 	{"Ensure", func(ctx context.Context, c *holdfast.Client, name string) error {
 		var exists atomic.Bool
 		load := func(context.Context) (int, bool, error) { return 1, exists.Load(), nil }
@@ -97,7 +97,7 @@ var calls = []call{
 			return 1, nil
 		})
 		return err
-	}, 160},
+	}, 152},
 }
 
 func unlessRefused(isAllowed bool, err error) error {
