@@ -32,7 +32,7 @@ if recorded then
 end
 -- This SET changes nothing, and shows whether Redis is out of memory. If it fails for another reason, such as the
 -- ACL, no operation may run. The write that WAIT needs is the record, which perform.lua always stores.
-local probe = redis.pcall('SET', record, '0 ', recorded and 'NX' or 'XX')
+local probe = redis.pcall('SET', record, '0 ', 'PX', ARGV[2], recorded and 'NX' or 'XX')
 local refusal = probe and probe.err
 local memory_is_full = refusal and string.find(refusal, 'OOM command')
 if refusal and not memory_is_full then
