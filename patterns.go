@@ -164,7 +164,7 @@ type Result struct {
 // runs fn again.
 //
 // After a success, Idempotent waits up to the command timeout to store the result, and continues in the background. So
-// call Shutdown before the process exits. [Result] says how an outage can make fn run twice.
+// ctx must not be a pooled context, and the process must call Shutdown before it exits. [Result] says how fn can run twice.
 //
 // Errors:
 //
