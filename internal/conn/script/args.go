@@ -11,7 +11,8 @@ import (
 type Args []byte
 
 const (
-	lengthSize = 4
+	// lengthSize is the size of any length that Redis accepts.
+	lengthSize = binary.MaxVarintLen32
 	// maxNumberSize is the length of the longest 64-bit integer.
 	maxNumberSize = 20
 )
@@ -22,34 +23,35 @@ func ArgsOf(values ...any) Args { return make(Args, 0, maxSize(values)).With(val
 // With appends copies of values, which must be strings, byte slices, booleans, integers of type int, int64 or uint64, or Args.
 func (a Args) With(values ...any) Args {
 	for _, value := range values {
-		if several, ok := value.(Args); ok {
-			a = append(a, several...)
-			continue
-		}
-		start := len(a)
-		a = append(a, make([]byte, lengthSize)...)
+		var digits [maxNumberSize]byte
 		switch v := value.(type) {
+		case Args:
+			a = append(a, v...)
 		case string:
-			a = append(a, v...)
+			a = appendText(a, v)
 		case []byte:
-			a = append(a, v...)
+			a = appendText(a, v)
 		case int:
-			a = strconv.AppendInt(a, int64(v), 10)
+			a = appendText(a, strconv.AppendInt(digits[:0], int64(v), 10))
 		case int64:
-			a = strconv.AppendInt(a, v, 10)
+			a = appendText(a, strconv.AppendInt(digits[:0], v, 10))
 		case uint64:
-			a = strconv.AppendUint(a, v, 10)
+			a = appendText(a, strconv.AppendUint(digits[:0], v, 10))
 		case bool:
-			a = append(a, '0')
+			text := "0"
 			if v {
-				a[len(a)-1] = '1'
+				text = "1"
 			}
+			a = appendText(a, text)
 		default:
 			panic("script: an argument has an unsupported type") // printing it would move all values to the heap
 		}
-		binary.BigEndian.PutUint32(a[start:], uint32(len(a)-start-lengthSize))
 	}
 	return a
+}
+
+func appendText[T string | []byte](a Args, text T) Args {
+	return append(binary.AppendUvarint(a, uint64(len(text))), text...)
 }
 
 // maxSize returns how many bytes With appends for values, at most.
@@ -63,7 +65,7 @@ func maxSize(values []any) (size int) {
 		case Args:
 			size += len(v)
 		default:
-			size += lengthSize + maxNumberSize
+			size += 1 + maxNumberSize
 		}
 	}
 	return size
@@ -73,8 +75,9 @@ func maxSize(values []any) (size int) {
 func (a Args) All() iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		for rest := a; len(rest) > 0; {
-			end := lengthSize + binary.BigEndian.Uint32(rest)
-			if !yield(rest[lengthSize:end:end]) {
+			length, start := binary.Uvarint(rest)
+			end := start + int(length)
+			if !yield(rest[start:end:end]) {
 				return
 			}
 			rest = rest[end:]
