@@ -2,9 +2,12 @@ package transport
 
 import (
 	"context"
+	"encoding/hex"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
+	"unicode/utf8"
 
 	"github.com/redis/go-redis/v9"
 
@@ -81,8 +84,18 @@ type argument []byte
 // MarshalBinary implements encoding.BinaryMarshaler.
 func (a *argument) MarshalBinary() ([]byte, error) { return *a, nil }
 
-// String returns the argument, for hooks that print commands.
-func (a *argument) String() string { return string(*a) }
+// maxPrinted is how many bytes of a string go-redis puts into a trace.
+const maxPrinted = 64
+
+// String returns the beginning of the argument, for hooks that print commands. Binary data is in hex, because a trace must be
+// valid UTF-8.
+func (a *argument) String() string {
+	start := (*a)[:min(len(*a), maxPrinted)]
+	if !utf8.Valid(*a) {
+		return hex.EncodeToString(start)
+	}
+	return strings.ToValidUTF8(string(start), "")
+}
 
 // possibleRuns returns how many of the command's writes have run, or may still run.
 func (c *command) possibleRuns() int {

@@ -1,6 +1,8 @@
 package transport
 
 import (
+	"fmt"
+	"strings"
 	"sync"
 	"testing"
 
@@ -11,6 +13,16 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
+
+// Tracing hooks print arguments, and an exporter drops a whole batch of spans if one isn't UTF-8.
+func TestArgumentsPrintAsShortText(t *testing.T) {
+	t.Parallel()
+	call := script.NewCall(echo, []string{"key"}, "\xff\x00", 42, "\xfe", strings.Repeat("語", 1000))
+	args := new(Transport).commandOf(t.Context(), &call, echo.Text(false), false).Args()
+
+	require.Equal(t, "key", args[firstKeyArg])
+	require.Equal(t, "[ff00 42 fe "+strings.Repeat("語", maxPrinted/3)+"]", fmt.Sprint(args[firstKeyArg+1:]))
+}
 
 // The count relies on when go-redis calls a command's methods, so this test also runs on its newest version.
 func TestRunsAreCounted(t *testing.T) {
