@@ -187,13 +187,18 @@ func limitSubject(n int64) subject {
 		}
 	}, func(ctx context.Context, c *holdfast.Client, wait func()) error {
 		// With twice the limit they fit beside those in use.
-		permits, err := c.ExpirableSemaphore(loadName).WithLimit(2*n).AcquireN(ctx, int(n))
+		sem := c.ExpirableSemaphore(loadName).WithLimit(2 * n)
+		permits, err := sem.AcquireN(ctx, int(n))
 		if err != nil {
 			return err
 		}
-		defer runtime.KeepAlive(permits) // until Shutdown has released them
+		defer runtime.KeepAlive(permits) // or they would be logged as leaked
+		var ids []string
+		for _, permit := range permits {
+			ids = append(ids, permit.ID())
+		}
 		wait()
-		return c.Shutdown(ctx)
+		return sem.Release(ctx, ids...)
 	})
 }
 
