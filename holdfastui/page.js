@@ -2,7 +2,8 @@
 const interval = 2000;
 
 // A client takes up to two seconds to report a hold. When a name loses its age, quick updates cover that time, so that no interval adds to it.
-const quickInterval = 500, quickUpdates = 5;
+// On a busy service that never ends, so quick updates take at most a tenth of the time.
+const quickInterval = 500, quickUpdates = 5, restFactor = 9;
 let quickUpdatesLeft = document.querySelector("[data-age=unknown]") ? quickUpdates : 0;
 
 // byKey returns the children of a node by what identifies them across updates: their kind, ID, data-key or target, and then their order.
@@ -66,6 +67,7 @@ function show(fresh) {
 
 async function update() {
   const offline = document.getElementById("offline"), paused = document.getElementById("paused");
+  const began = performance.now();
   const late = setTimeout(() => { [offline.hidden, paused.hidden] = [false, true]; }, 10000);
   try {
     if (document.hidden) {
@@ -83,14 +85,16 @@ async function update() {
     [offline.hidden, paused.hidden] = [false, true];
   }
   clearTimeout(late);
-  scheduleUpdate();
+  scheduleUpdate(performance.now() - began);
 }
 
-function scheduleUpdate() {
-  setTimeout(update, quickUpdatesLeft-- > 0 ? quickInterval : interval);
+// scheduleUpdate gets how long the last update took.
+function scheduleUpdate(took) {
+  const quick = Math.min(Math.max(quickInterval, restFactor * took), interval);
+  setTimeout(update, quickUpdatesLeft-- > 0 ? quick : interval);
 }
 
-scheduleUpdate();
+scheduleUpdate(0);
 
 // Back and Forward may bring back the page as it was left, with the next filter in its box. If they load it again, autocomplete="off" applies.
 addEventListener("pageshow", (event) => event.persisted && document.querySelector("form").reset());

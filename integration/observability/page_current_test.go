@@ -75,17 +75,22 @@ func TestRowsAreCurrentWhileAScanIsReused(t *testing.T) {
 // The new holder never reports its hold, which must not keep the page at its quick pace.
 func TestUpdatesAreQuickOnlyJustAfterAHandover(t *testing.T) {
 	t.Parallel()
-	srv := redistest.Start(t)
-	c := clienttest.Open(t, srv.URL(), quiet)
-	lock(t, c, "order:42")
-	b, _ := openPage(t, c)
-	b.await(`document.querySelector("#locks code")`)
-	b.await(`(window.delays = [], window.schedule = setTimeout.bind(window),
+	for took, quick := range map[int]string{1: "500", 100: "900"} {
+		t.Run(fmt.Sprintf("an update takes %d ms", took), func(t *testing.T) {
+			srv := redistest.Start(t)
+			c := clienttest.Open(t, srv.URL(), quiet)
+			lock(t, c, "order:42")
+			b, _ := openPage(t, c)
+			b.await(`document.querySelector("#locks code")`)
+			b.await(fmt.Sprintf(`(window.clock = 0, performance.now = () => clock += %d)`, took))
+			b.await(`(window.delays = [], window.schedule = setTimeout.bind(window),
 		window.setTimeout = (f, delay) => (f == update && delays.push(delay), schedule(f, delay)))`)
-	b.await(`delays.at(-1) == 2000 && (delays = [])`)
-	require.NoError(t, srv.Client(t).Eval(t.Context(), replaceHolder, []string{"order:42"}, newcomer).Err())
-	delays := read[string](b, textOf("#limits")+`.includes("unknown") && delays.at(-1) == 2000`, `delays.join()`)
-	require.Regexp(t, `^(2000,)*(500,){5}2000`, delays)
+			b.await(`delays.length > 1 && delays.at(-1) == 2000 && (delays = [])`) // the first update began by the real clock
+			require.NoError(t, srv.Client(t).Eval(t.Context(), replaceHolder, []string{"order:42"}, newcomer).Err())
+			delays := read[string](b, textOf("#limits")+`.includes("unknown") && delays.at(-1) == 2000`, `delays.join()`)
+			require.Regexp(t, `^(2000,)*(`+quick+`,){5}2000`, delays)
+		})
+	}
 }
 
 func TestOverviewGivesEachLineOfCode(t *testing.T) {
