@@ -29,6 +29,10 @@ func TestFilterAgreesWithTheTableAfterBack(t *testing.T) {
 			b.await(isLoaded + listedNames + ` == "sem"`)
 			awaitUpdate(b) // the form is restored after the page has loaded
 			require.Equal(t, "sem", read[string](b, `true`, `document.querySelector("input").value`))
+
+			// A browser is free not to keep a page, so its event is imitated too.
+			b.await(`(document.querySelector("input").value = "fair", dispatchEvent(new PageTransitionEvent("pageshow", {persisted: true})))`)
+			require.Equal(t, "sem", read[string](b, `true`, `document.querySelector("input").value`))
 		})
 	}
 }
@@ -61,7 +65,7 @@ func TestDragFromLeftOfANameSelectsOnlyThatName(t *testing.T) {
 	} {
 		b.open(url + query)
 		b.await(fmt.Sprintf(isLoaded+`location.search == %q && document.querySelector("figure.deadlock")`, query))
-		b.await(`window.fetch = () => new Promise(() => {})`) // an update could move the name
+		b.await(`(window.show = () => {}, true)`) // an update could move the name
 		for _, width := range []int{desktopWidth, phoneWidth} {
 			b.resize(width)
 			for _, selector := range selectors {
