@@ -59,7 +59,8 @@ type Job struct {
 // of those times.
 //
 // The context of Func is canceled when ctx is canceled, by Shutdown, and when the lock is lost. Func must then return
-// an error unless its work is done. [Client.Shutdown] waits for Func to return.
+// an error unless its work is done. [Client.Shutdown] waits for Func only for a limited time. To give a run longer,
+// cancel ctx and wait for RunJob first.
 //
 // A run that returns an error, panics or reaches AtMost is logged, and retried with a backoff from 1 s to 5 minutes
 // until the next due time. If the process stops, another process takes over. So a run is repeated if its success wasn't

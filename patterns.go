@@ -78,8 +78,8 @@ func GuardWith[Req, Resp any](lock func(Req) rlock.Locker, fn func(context.Conte
 // Concurrent calls with the same client, name and type are combined, as with singleflight. So the name must identify
 // the value, and callers must not modify the value.
 //
-// Canceling ctx ends the call, but not the creation. So ctx must not be pooled, and the functions must not capture
-// reused memory, such as a fiber request's strings. [AtMost], Shutdown and a lost lock can [interrupt a creation].
+// Canceling ctx ends the call, but the creation goes on for ten minutes, or until [AtMost]. So ctx must not be pooled, as
+// a *gin.Context is, and the functions must not capture reused memory. Shutdown and a lost lock can [interrupt a creation].
 //
 // Errors:
 //
@@ -159,16 +159,17 @@ type Result struct {
 // Idempotent acquires the named lock as TryLock does, so it waits for a running call only with [Wait]. While Redis is
 // unavailable, fn isn't called.
 //
-// The context of fn ends 10 s after ctx, when [Client.Shutdown] stops waiting, or when its own or an enclosing hold or
-// permit ends. If that interrupts the work, fn must return an error. After an error, a panic or a crash, the next call
-// runs fn again.
+// The context of fn ends 10 s after ctx. It also ends when [Client.Shutdown] stops waiting, or when its own or an
+// enclosing hold or permit ends. If that interrupts the work, fn must return an error. After an error, a panic or a
+// crash, the next call runs fn again.
 //
 // After a success, Idempotent waits up to the command timeout to store the result, and continues in the background. So
-// ctx must not be a pooled context, and the process must call Shutdown before it exits. [Result] says how fn can run twice.
+// ctx must not be pooled, as a *gin.Context is, and the process must call Shutdown before it exits.
+// [Result] says how fn can run twice.
 //
 // Errors:
 //
-//   - [ErrNotAcquired] if another call is running.
+//   - [ErrNotAcquired] if another call is running. NotAcquiredError.Name tells it from such an error of fn.
 //   - The error of fn, with [ErrLost] or [ErrClosed] if the hold had ended or Shutdown had canceled fn.
 //   - [ErrDenied] if Redis refuses to store the result. Result.Value is still set.
 //   - [ErrNotReplicated] instead of a stored result that too few replicas acknowledge.

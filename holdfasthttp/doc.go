@@ -6,7 +6,8 @@
 // Put authentication outermost, then RateLimit, then Idempotency.
 //
 // The body of a refusal is a JSON problem details object (RFC 9457). It never contains text from the request or from a
-// Redis error. Keys reach Redis and the log only as digests, so they may be secrets.
+// Redis error. Keys reach Redis only as digests. The log has an Idempotency-Key in clear if its request's outcome is
+// unknown, so redact the attribute idempotency_key if keys are secrets.
 //
 // # The header fields of RateLimit
 //

@@ -71,7 +71,7 @@ const (
 // response, as after a panic or a crash, they get 500, "outcome unknown". The package comment lists the other refusals.
 //
 // The handler runs again only after a Retryable status, after Keep has passed, or if Redis has lost its data. The
-// refusal of an inner [RateLimit] isn't stored either, so no effect may precede that.
+// refusal of an inner [RateLimit] isn't stored either, so no effect may precede that. Stop the HTTP server before Shutdown.
 //
 // Idempotency returns ErrInvalid if client is nil or the configuration is invalid.
 //
