@@ -153,8 +153,8 @@ type Result struct {
 }
 
 // Idempotent calls fn and stores its result for the duration keep. A later call with the same name returns that result
-// instead. Use it for messages that may arrive more than once. For HTTP, use holdfasthttp.Idempotency. If senders
-// choose their keys, put the sender's account into the name, or accounts can get each other's results.
+// instead. Use it for messages that may arrive more than once. If senders choose their keys, put the sender's account
+// into the name, or accounts can get each other's results.
 //
 // Idempotent acquires the named lock as TryLock does, so it waits for a running call only with [Wait]. While Redis is
 // unavailable, fn isn't called.
@@ -164,12 +164,11 @@ type Result struct {
 // crash, the next call runs fn again.
 //
 // After a success, Idempotent waits up to the command timeout to store the result, and continues in the background. So
-// ctx must not be pooled, as a *gin.Context is, and the process must call Shutdown before it exits.
-// [Result] says how fn can run twice.
+// pass no pooled context such as a *gin.Context, and call Shutdown before exiting. [Result] says how fn can run twice.
 //
 // Errors:
 //
-//   - [ErrNotAcquired] if another call is running. NotAcquiredError.Name tells it from such an error of fn.
+//   - [ErrNotAcquired] if another call is running. Its Name tells which lock was busy.
 //   - The error of fn, with [ErrLost] or [ErrClosed] if the hold had ended or Shutdown had canceled fn.
 //   - [ErrDenied] if Redis refuses to store the result. Result.Value is still set.
 //   - [ErrNotReplicated] instead of a stored result that too few replicas acknowledge.
