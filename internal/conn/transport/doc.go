@@ -41,7 +41,7 @@
 // checks that on a single server, for a plain lock with TLS and for an idempotent call without.
 //
 // A command is sent at once, and alone, while few batches are in flight. Further commands collect in batches that are
-// spread over the round trip, so they don't wait for a reply, unless the server is near (gap.go). A batch leaves only when go-redis has a connection for it,
+// spread over the round trip, so they don't wait for a reply, unless the client is busy and the server near (gap.go). A batch leaves only when go-redis has a connection for it,
 // because its pools know nothing of priorities, and open any number of connections at once.
 //
 // Only the scans of node.go and the questions about the topology and sharding, also to sentinels, bypass the queue.

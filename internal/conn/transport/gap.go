@@ -16,6 +16,9 @@ const (
 	// Within a round trip of nearLink, a busy client waits for processors and not for the link, and many small batches would take
 	// a fifth of its CPU time. So as few batches leave without a gap as with TLS, and the others are at least nearGap apart.
 	nearLink, nearGap = 500 * time.Microsecond, 250 * time.Microsecond
+	// minBusyCallers is from how many callers of a class a client counts as busy. With fewer, its processors are idle during a gap,
+	// and Go's timers then take up to a millisecond.
+	minBusyCallers = 24
 	// firstRoundTrip is assumed until a batch has returned.
 	firstRoundTrip = 8 * time.Millisecond
 	// While maxBatches are in flight, the gap between further batches is half of the server's silence, within these
@@ -74,4 +77,7 @@ func (c *classState) recordRoundTrip(took time.Duration, wasAlone bool) {
 	}
 }
 
-func (c *classState) isNear() bool { return c.distance > 0 && c.distance < nearLink }
+// isNear reports whether the client is busy, and within nearLink of the server.
+func (c *classState) isNear() bool {
+	return c.distance > 0 && c.distance < nearLink && c.callers+len(c.waiting) >= minBusyCallers
+}

@@ -34,11 +34,12 @@ func TestGapBeforeABatch(t *testing.T) {
 
 func TestServerIsNearWhileItsUnloadedRoundTripIsShort(t *testing.T) {
 	const near, far = nearLink / 5, 4 * nearLink
-	var c classState
+	c := classState{callers: minBusyCallers}
 	assert.False(t, c.isNear(), "before any reply")
 	c.recordRoundTrip(10*far, true) // it includes connecting
 	c.recordRoundTrip(near, false)
 	assert.True(t, c.isNear(), "one prompt reply proves it")
+	assert.False(t, (&classState{distance: near, callers: 4}).isNear(), "a few callers would only wait for the gap")
 	for range 100 {
 		c.recordRoundTrip(far, false)
 	}
