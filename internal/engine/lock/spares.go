@@ -25,6 +25,7 @@ type spares struct {
 func (a *activity) Poison() {
 	*a = activity{wake: a.wake, runSender: a.runSender, waiters: waiterSet{len: -1}}
 }
+
 func (l *line) Poison()       { *l = line{id: lineCount, blocking: math.MinInt, lastReplied: math.MaxUint64} }
 func (w *waiter) Poison()     { *w = waiter{state: math.MaxUint8, mode: math.MaxUint8} }
 func (c *command) Poison()    { *c = command{kind: cmdCount} }
