@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
+	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -69,7 +70,8 @@ var stalledCalls = map[string]func(context.Context, *caller) error{
 	"TrySetPermits": func(ctx context.Context, c *caller) error { return errOf(c.Semaphore(c.name).TrySetPermits(ctx, 1)) },
 	"Inspect":       func(ctx context.Context, c *caller) error { return errOf(c.Inspect(ctx, c.name)) },
 	"Ping":          func(ctx context.Context, c *caller) error { return c.Ping(ctx) },
-	"Shutdown":      func(ctx context.Context, c *caller) error { return c.Shutdown(ctx) },
+	// During a wait for the hold, background commands would use up the control's connections, and its retries would end at a random time.
+	"Shutdown": func(ctx context.Context, c *caller) error { return clienttest.ShutdownAtOnce(ctx, c.Client) },
 }
 
 func TestCallersDontWaitForAStalledConnection(t *testing.T) {
