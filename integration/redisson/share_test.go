@@ -2,6 +2,7 @@ package redisson_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -121,12 +122,13 @@ func javaTurns(t testing.TB, j *redisson.JVM, kind string, k contested, rivals, 
 	ctx, cancel := context.WithTimeout(t.Context(), redistest.Hang)
 	defer cancel()
 	var all, java, golang atomic.Int64
-	var loops errgroup.Group
-	loop := func(side *atomic.Int64, use func(work func()) error) {
-		loops.Go(func() (err error) {
-			for err == nil && !enough(all.Load(), java.Load()) {
+	var loops, lastLoop errgroup.Group
+	isContested := func() bool { return !enough(all.Load(), java.Load()) }
+	loop := func(group *errgroup.Group, goesOn func() bool, side *atomic.Int64, use func(work func()) error) {
+		group.Go(func() (err error) {
+			for err == nil && goesOn() {
 				err = use(func() {
-					if !enough(all.Load(), java.Load()) {
+					if isContested() {
 						all.Add(1)
 						side.Add(1)
 						time.Sleep(turnWork) // real time: the work that the lock is for
@@ -136,16 +138,26 @@ func javaTurns(t testing.TB, j *redisson.JVM, kind string, k contested, rivals, 
 			return err
 		})
 	}
-	for range rivals {
+	// A Java waiter that isn't asleep yet can miss the message of a write lock, and then sleeps for the Go holder's lease. So one
+	// Go caller keeps releasing until all others have returned.
+	var isOver atomic.Bool
+	for rival := range rivals {
 		c, _ := connect(t)
-		for range callers {
-			loop(&golang, func(work func()) error { return k.golang(ctx, c, t.Name(), work) })
+		for caller := range callers {
+			use := func(work func()) error { return k.golang(ctx, c, t.Name(), work) }
+			if rival+caller == 0 {
+				loop(&lastLoop, func() bool { return !isOver.Load() }, &golang, use)
+			} else {
+				loop(&loops, isContested, &golang, use)
+			}
 		}
 	}
 	for i := range callers {
 		o := j.Owner(t, fmt.Sprint(i)).Object(kind, t.Name())
-		loop(&java, func(work func()) error { return k.java(o, work) })
+		loop(&loops, isContested, &java, func(work func()) error { return k.java(o, work) })
 	}
-	require.NoError(t, loops.Wait())
+	err := loops.Wait()
+	isOver.Store(true)
+	require.NoError(t, errors.Join(err, lastLoop.Wait()))
 	return java.Load()
 }
