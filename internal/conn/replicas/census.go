@@ -30,6 +30,9 @@ func (census *Census) End(now time.Time, live int) *Inquiry {
 // pods forever, so counting all would stop every new client.
 const recentlyHeard = time.Minute
 
+// pingInterval is the longest time between two pings of a sentinel to one instance: a second, and up to two ticks of its timer.
+const pingInterval = 1200 * time.Millisecond
+
 // LiveReplicas returns that number from the replies to SENTINEL REPLICAS and SENTINEL SENTINELS. The flag "disconnected" says
 // nothing, because a sentinel reconnects to every server in a failover.
 //
@@ -39,13 +42,22 @@ func LiveReplicas(replicas, peers []map[string]string) (live int) {
 	isDown := func(fields map[string]string) bool {
 		return slices.Contains(strings.Split(fields["flags"], ","), "s_down")
 	}
-	others := ParseView(time.Time{}, nil, peers).Peers
-	reached := len(slices.DeleteFunc(slices.Clone(others), func(peer Instance) bool { return peer.IsDown }))
-	hasMajority := 2*(1+reached) > 1+len(others)
+	others := slices.DeleteFunc(slices.Clone(peers), func(peer map[string]string) bool { return peer["port"] == "0" }) // see ParseView
+	// A sentinel that is cut off finds its peers down up to a ping later than a replica. So only a peer that has outlasted the replica counts.
+	hasMajority := func(replicaAgo int64) bool {
+		reached := 0
+		for _, peer := range others {
+			ago, _ := strconv.ParseInt(peer["last-ok-ping-reply"], 10, 64) // without the field, the flag decides
+			if !isDown(peer) && ago+pingInterval.Milliseconds() < replicaAgo {
+				reached++
+			}
+		}
+		return 2*(1+reached) > 1+len(others)
+	}
 	counted := make(map[string]bool)
 	for _, replica := range replicas {
 		ago, err := strconv.ParseInt(replica["last-ok-ping-reply"], 10, 64)
-		isVouchedFor := !hasMajority && err == nil && ago < recentlyHeard.Milliseconds()
+		isVouchedFor := err == nil && ago < recentlyHeard.Milliseconds() && !hasMajority(ago)
 		isLive := !isDown(replica) || isVouchedFor
 		if runID := replica["runid"]; isLive && !counted[runID] {
 			counted[runID] = runID != ""

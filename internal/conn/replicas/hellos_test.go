@@ -169,6 +169,10 @@ func TestLiveReplicas(t *testing.T) {
 	up, down := instance("sentinel", "1"), instance("s_down,sentinel", "1")
 	require.Equal(t, 1, LiveReplicas(replicas, []map[string]string{up, down}))
 	require.Equal(t, 2, LiveReplicas(replicas, []map[string]string{down, down}))
+
+	justDown, silent := []map[string]string{instance("s_down,slave", "5000")}, instance("sentinel", "4100")
+	require.Equal(t, 1, LiveReplicas(justDown, []map[string]string{silent, silent}), "the peers were cut off too, but aren't down yet")
+	require.Equal(t, 0, LiveReplicas(justDown, []map[string]string{up, silent}))
 }
 
 func TestReplicaWithTwoAddressesIsLiveOnce(t *testing.T) {
