@@ -153,13 +153,16 @@ func (s *Sentinels) liveReplicas(ctx context.Context) (int, error) {
 // AskForReplicas returns how many replicas one sentinel takes to be live.
 func (s *Sentinels) AskForReplicas(ctx context.Context, sentinel *redis.SentinelClient) (int, error) {
 	ctx = WithStepTimeout(ctx, timeouts.Connect)
+	known, refusal := sentinel.Replicas(ctx, s.Master).Result() // first, so that a delay makes no peer seem to have outlasted them
+	if refusal != nil && !IsReply(refusal) {
+		return 0, refusal
+	}
 	peers, err := sentinel.Sentinels(ctx, s.Master).Result()
 	if err != nil {
 		return 0, err
 	}
 	s.remember(replicas.ParseView(time.Time{}, nil, peers).Peers)
-	known, err := sentinel.Replicas(ctx, s.Master).Result()
-	return replicas.LiveReplicas(known, peers), err
+	return replicas.LiveReplicas(known, peers), refusal
 }
 
 // askAny returns the view of the first sentinel that answers. One that refuses has answered too.
