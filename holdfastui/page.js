@@ -2,7 +2,7 @@
 const interval = 2000;
 
 // A client takes up to two seconds to report a hold. When a name loses its age, quick updates cover that time, so that no interval adds to it.
-// On a busy service that never ends, so quick updates take at most a tenth of the time.
+// On a busy service that never ends, so a quick update rests nine times as long as the last one took, up to the usual interval.
 const quickInterval = 500, quickUpdates = 5, restFactor = 9;
 let quickUpdatesLeft = document.querySelector("[data-age=unknown]") ? quickUpdates : 0;
 

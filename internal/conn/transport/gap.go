@@ -16,8 +16,8 @@ const (
 	// Within a round trip of nearLink, a busy client waits for processors and not for the link, and many small batches would take
 	// a fifth of its CPU time. So as few batches leave without a gap as with TLS, and the others are at least nearGap apart.
 	nearLink, nearGap = 500 * time.Microsecond, 250 * time.Microsecond
-	// minBusyCallers is from how many callers of a class a client counts as busy. With fewer, its processors are idle during a gap,
-	// and Go's timers then take up to a millisecond.
+	// minBusyCallers is how many commands of a class must be in flight or queued for a client to count as busy. With fewer, its
+	// processors are idle during a gap, and Go's timers then take up to a millisecond.
 	minBusyCallers = 24
 	// firstRoundTrip is assumed until a batch has returned.
 	firstRoundTrip = 8 * time.Millisecond
