@@ -172,7 +172,7 @@ api_breaks() {
     sed -E 's/^- //; s/^\(\*([^)]+)\)/\1/' | while IFS= read -r change; do
     name=${change%%[:, ]*}
     # No user can name the type settings, which apidiff reaches through the parameter of holdfast.Option.
-    if [[ $change != settings.* && $change != *'method set of *settings:'* ]] && ! grep -qxF -e "$name" -e "${name%%.*}" module_only.names; then
+    if [[ $change != settings[.:]* && $change != *'method set of *settings:'* ]] && ! grep -qxF -e "$name" -e "${name%%.*}" module_only.names; then
       # Only a member, or a name of the root package, may be written without its package.
       if [[ $name = *.* || $package = holdfast ]]; then printf '%s,' "$name"; fi
       echo "$package.$name $package.$change"
