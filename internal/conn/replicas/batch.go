@@ -31,7 +31,7 @@ type Next struct {
 func (r *Rule) Observe(b Batch) Next {
 	r.mu.Lock()
 	defer r.unlock()
-	next := Next{Grants: Grants{r, b.Need, b.Acks, b.Count}}
+	next := Next{Grants: Grants{r, b.Need, b.Acks, b.Count, b.SentAt}}
 	if b.Count != nil {
 		r.noteSuccessionLocked(b.Count)
 	}
@@ -69,7 +69,7 @@ const (
 	Admitted       Admission = iota
 	Unacknowledged           // too few replicas have acknowledged it
 	Outdated                 // the need has risen since it was sent, so it must be sent again
-	AwaitsCount              // the server has sent no count of a primary yet
+	AwaitsCount              // the server has sent no count of a primary yet, or the batch may have reached a retired one
 	AwaitsProbe              // the server hides its replicas, and no probe has counted them yet
 	AwaitsCensus             // see Census
 	Retired                  // the server has been replaced as the primary
@@ -85,6 +85,7 @@ type Grants struct {
 	rule       *Rule
 	need, acks int
 	count      *Count
+	sentAt     time.Time
 }
 
 // Admit returns whether the grants count now. It changes nothing. With AwaitsCensus, it returns the census that the caller must take.
@@ -101,6 +102,8 @@ func (g Grants) Admit() (Admission, *Census) {
 		return AwaitsCount, nil
 	case r.isRetiredLocked(g.count):
 		return Retired, nil
+	case g.count == nil && g.sentAt.Before(r.retired.until) && r.reliesOnCountsLocked(): // its connection has ended before the count
+		return AwaitsCount, nil
 	case r.awaitsCensus:
 		return AwaitsCensus, &Census{r}
 	case g.acks < g.need:

@@ -69,3 +69,23 @@ func TestRetiredPrimaryDoesNotReturnEarly(t *testing.T) {
 		})
 	}
 }
+
+// A connection can end between the reply of a script and the count that follows it.
+func TestGrantWithoutItsCountMayBeFromARetiredPrimary(t *testing.T) {
+	b := newUncounted(t)
+	b.sees(b.oldPrimary(follower("a", 0)))
+	b.followsSuccessor()
+	require.Equal(t, AwaitsCount, b.admission(nil))
+	require.Equal(t, Admitted, b.admission(b.successor()))
+
+	b.pass(retirementTime)
+	require.Equal(t, Admitted, b.admission(nil))
+}
+
+func TestServerThatHidesItsCountGrantsDuringARetirement(t *testing.T) {
+	b := newUncounted(t)
+	b.sees(b.oldPrimary(follower("a", 0)))
+	b.followsSuccessor()
+	b.hides()
+	require.Equal(t, Admitted, b.admission(nil))
+}

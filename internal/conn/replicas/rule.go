@@ -125,7 +125,7 @@ func (r *Rule) Plan(now time.Time) Plan {
 		r.wokeAt = now
 	}
 	r.usedAt = now
-	reliesOnCounts := !r.isHidden && r.state != Off
+	reliesOnCounts := r.reliesOnCountsLocked()
 	isStale := r.state == Uncounted || now.Before(r.retired.until) || now.Sub(r.count.AskedAt) >= restTime
 	counts := !now.Before(r.countAt) || reliesOnCounts && isStale
 	if counts && !reliesOnCounts {
@@ -135,6 +135,8 @@ func (r *Rule) Plan(now time.Time) Plan {
 	}
 	return Plan{Need: r.need, Counts: counts}
 }
+
+func (r *Rule) reliesOnCountsLocked() bool { return !r.isHidden && r.state != Off }
 
 // onCountLocked records a count. It ignores that of a replica, and one that a later count has overtaken.
 func (r *Rule) onCountLocked(c Count) {
