@@ -176,8 +176,9 @@ func TestWhatIsNeverReleasedDelaysShutdownByOneCommandTimeout(t *testing.T) {
 
 func TestShutdownWaitsForAFunctionUntilShortlyBeforeItsDeadline(t *testing.T) {
 	type row struct{ timeout, work, returns time.Duration }
+	const work = 9*time.Second + 300*time.Millisecond // at a whole second, the release would meet the client's periodic commands
 	playEach(t, 1, map[string]row{
-		"it finishes":      {20 * time.Second, 9 * time.Second, 9 * time.Second},
+		"it finishes":      {20 * time.Second, work, work},
 		"it doesn't":       {20 * time.Second, time.Minute, 20*time.Second - commandTimeout},
 		"a short deadline": {2 * time.Second, time.Minute, time.Second},
 	}, func(s scene, r row) {
