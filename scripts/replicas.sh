@@ -9,4 +9,5 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 source scripts/namespaces.sh
 scripts/programs.sh others >/dev/null # HAProxy
-go test "${flags[@]}" -parallel 10 ./integration/replicas "$@" # the cases mostly wait
+# The cases mostly wait. With the race detector, ten of them would saturate two processors, and so cause the pauses that they count.
+go test "${flags[@]}" -race=false -parallel 10 ./integration/replicas "$@"

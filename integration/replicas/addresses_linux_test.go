@@ -114,7 +114,7 @@ func TestSentinelFailoverBehindAPlainAddress(t *testing.T) {
 					url = d.behindHAProxy()
 				}
 				tr, kept := d.begin(d.opens(url)), d.startLoad(d.opens(url)(), "kept")
-				pause(surveyTime)
+				d.awaitSurveys()
 				promoted, err := d.Failover(d.ctx, d.primary)
 				d.must(err)
 				pause(lateBy)
@@ -144,7 +144,7 @@ func TestFailbackBehindAService(t *testing.T) {
 	for range 2 { // the second grant starts a survey
 		d.must(c.Lock("n").Do(d.ctx, nothing))
 	}
-	pause(surveyTime)
+	d.awaitSurveys()
 	promoted, err := d.Failover(d.ctx, d.primary)
 	d.must(err)
 	move(promoted)
@@ -250,7 +250,7 @@ func TestPartitionOfClientsThatCannotAsk(t *testing.T) {
 					connect = d.wraps(func() redis.UniversalClient { return d.Client() })
 				}
 				tr, rival := d.begin(connect), d.onMajoritySide()
-				pause(surveyTime)
+				d.awaitSurveys()
 				d.split()
 				d.must(redistest.Retry(d.ctx, func() error { return rival.Lock(tag+"rival").Do(d.ctx, nothing) }))
 				pause(3 * time.Second)
@@ -298,7 +298,7 @@ func TestReplicaFailsBehindAPlainAddress(t *testing.T) {
 				connect = d.opens("redis://" + d.primary.Addr())
 			}
 			subject, control := d.underLoad(connect, 12*time.Second, func() {
-				pause(surveyTime)
+				d.awaitSurveys()
 				d.replicas[0].Kill()
 			})
 			require.LessOrEqual(t, subject.longest(), control.longest()+c.longest, "the client's log:\n%s", subject.log)

@@ -22,6 +22,13 @@ import (
 // restTime is how long a client must make no call to count as idle.
 const restTime = 5 * time.Second
 
+// awaitSurveys blocks until the clients have heard the sentinels. A survey that overlaps a failover teaches its client nothing.
+func (d *deployment) awaitSurveys() {
+	pause(surveyTime)
+	redistest.Eventually(d.t, func() bool { return d.primary.Admin().PubSubNumPat(d.ctx).Val() == 0 }, "no client listens")
+	pause(time.Second) // for the count that ends a survey
+}
+
 // establish returns clients that have heard the sentinels.
 func (d *deployment) establish(connect connector, n int) (clients []client) {
 	for i := range n {
@@ -31,7 +38,7 @@ func (d *deployment) establish(connect connector, n int) (clients []client) {
 		}
 		clients = append(clients, c)
 	}
-	pause(surveyTime)
+	d.awaitSurveys()
 	return clients
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/conn/restarts"
@@ -311,6 +312,7 @@ func TestStallCostsIdleHoldersWithTLSNoConnection(t *testing.T) {
 	assert.InDelta(t, before, d.statistic(admin, "Stats", "total_connections_received"), 0)
 }
 
+// The control is plain connections that send the holders' question once a second, because its cost depends on the machine.
 func TestIdleHoldersCostLittleCPUTime(t *testing.T) {
 	d, srv := single(t)
 	admin := srv.Client(t)
@@ -322,9 +324,26 @@ func TestIdleHoldersCostLittleCPUTime(t *testing.T) {
 		pause(5 * time.Second)
 		return (used() - before) / time.Since(began).Seconds()
 	}
+	const holders = 1000
+	ctx, stop := context.WithCancel(d.ctx)
+	var askers errgroup.Group
+	for range holders {
+		asker := redis.NewClient(&redis.Options{Addr: srv.Addr()})
+		d.must(asker.Ping(d.ctx).Err())
+		askers.Go(func() (err error) {
+			for ; err == nil && ctx.Err() == nil; pause(time.Second) {
+				err = asker.Info(d.ctx, "server").Err()
+			}
+			return errors.Join(err, asker.Close())
+		})
+		pause(time.Second / holders)
+	}
 	control := share()
-	d.idleHolders(srv.URL(), 1000)
+	stop()
+	d.must(askers.Wait())
+
+	d.idleHolders(srv.URL(), holders)
 	subject := share()
-	t.Logf("Redis uses %.1f %% of a core with 1,000 idle holders, and %.1f %% without", 100*subject, 100*control)
-	require.Less(t, subject-control, 0.08)
+	t.Logf("Redis uses %.1f %% of a core with 1,000 idle holders, and %.1f %% with the control", 100*subject, 100*control)
+	require.Less(t, subject, 1.5*control)
 }
