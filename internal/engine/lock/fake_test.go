@@ -70,6 +70,7 @@ func runInBubble(t *testing.T, test func(t *testing.T, s *fakeRedis)) {
 			Runner:   transport.New(rdb, transport.Config{Log: log, Tasks: tasks}).Runner(),
 			Tasks:    tasks,
 			Waits: &wait.Loop{
+				ReplyTime:      func() time.Duration { return 0 },
 				Poll:           time.Minute,
 				CommandTimeout: 3 * time.Second,
 				Drain:          state,

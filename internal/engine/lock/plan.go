@@ -33,18 +33,6 @@ const (
 	cmdCount
 )
 
-func (k commandKind) String() string {
-	return [...]string{
-		cmdAcquire:  "acquire",
-		cmdUpdate:   "update",
-		cmdHandoff:  "handoff",
-		cmdRelease:  "release",
-		cmdTransfer: "transfer",
-		cmdDequeue:  "dequeue",
-		cmdLeave:    "leave",
-	}[k]
-}
-
 // command is one script call of an entry.
 type command struct {
 	kind        commandKind

@@ -328,6 +328,18 @@ func (r *scenarioRun) duration(text string) time.Duration {
 	return d
 }
 
+func (k commandKind) String() string {
+	return [...]string{
+		cmdAcquire:  "acquire",
+		cmdUpdate:   "update",
+		cmdHandoff:  "handoff",
+		cmdRelease:  "release",
+		cmdTransfer: "transfer",
+		cmdDequeue:  "dequeue",
+		cmdLeave:    "leave",
+	}[k]
+}
+
 // formatCommand prints a command's kind, holder ID, hold counts, lease and optional arguments. "replicated" marks
 // an update that waits for replicas. Acquires always do.
 func formatCommand(c *command) string {

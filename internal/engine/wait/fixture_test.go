@@ -56,7 +56,7 @@ type fixture struct {
 
 func newFixture(handler func(ctx context.Context, who string, until time.Time) (Outcome, error)) *fixture {
 	b := &fixture{created: time.Now(), closed: make(chan struct{}), handler: handler}
-	b.Loop = &Loop{Poll: poll, CommandTimeout: commandTimeout, Drain: drain.New(drain.Config{})}
+	b.Loop = &Loop{Poll: poll, CommandTimeout: commandTimeout, Drain: drain.New(drain.Config{}), ReplyTime: func() time.Duration { return 0 }}
 	b.Drain.Stopped, b.Drain.Closed = b.closed, b.closed
 	b.Scheduler = &sched.Scheduler{
 		ClientID:          "client",

@@ -67,7 +67,7 @@ type Loop struct {
 	// CommandTimeout limits the single attempt of a caller that doesn't wait.
 	CommandTimeout time.Duration
 	Drain          *drain.State
-	// ReplyTime returns how long a reply may take on the current link. It may be nil.
+	// ReplyTime returns how long a reply may take on the current link.
 	ReplyTime func() time.Duration
 	// OnUnset is called, under the mutex, for a call that is blocked because a semaphore's number of permits isn't set.
 	OnUnset func(name string, site hold.CallSite)
@@ -82,9 +82,6 @@ type Loop struct {
 
 // LaterAttemptTime returns the minimum timeout of an attempt: MinLaterAttempt, or more on a slow link.
 func (l *Loop) LaterAttemptTime() time.Duration {
-	if l.ReplyTime == nil {
-		return MinLaterAttempt
-	}
 	return max(MinLaterAttempt, l.ReplyTime())
 }
 
