@@ -286,6 +286,6 @@ func (e *entry) undoAcquireLocked(now time.Time, w *waiter, reply script.Reply, 
 	case w.ticket != nil && w.ticket.maybeGranted:
 		w.ticket.errAfterDequeue = err
 	default:
-		e.addOpLocked(newRollbackOp(w, err))
+		e.addOpLocked(&pendingOp{kind: opRollback, waiter: w, errAfterRollback: err})
 	}
 }

@@ -136,7 +136,7 @@ func (e *entry) attachLeaseLocked(g *grant, req *request, sentAt time.Time, res 
 	borrowed := g.lease // a pending grant uses its parent's
 	g.useLease(e.leaseForLocked(req, sentAt, res.ttl))
 	if req.keyTTL()-res.ttl > deadlineSlack/2 { // the command was slow, or the clock estimate was behind
-		e.addOpLocked(newTopUpOp(g, req.lease))
+		e.addOpLocked(&pendingOp{kind: opTopUp, grant: g, lease: req.lease})
 	}
 	e.svc.Renewer.Keep(&g.lease.Lease)
 	e.stopLeaseIfUnusedLocked(borrowed)
@@ -236,7 +236,7 @@ func (e *entry) reserveLocked(now time.Time, g *grant, d time.Duration) {
 	// If this process dies, only the key's TTL keeps the lock reserved. So raise the TTL unless it already covers d, give or
 	// take the error of the clock estimate.
 	if keyExpiry := start.Add(length); keyExpiry.Add(deadlineSlack / 2).Before(now.Add(d)) {
-		e.addOpLocked(newMinHoldOp(g))
+		e.addOpLocked(&pendingOp{kind: opMinHold, grant: g, leaseDeadline: g.lease.Deadline()})
 		e.wakeSenderLocked()
 	}
 }

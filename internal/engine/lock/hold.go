@@ -153,7 +153,7 @@ func (h *Hold) Extend(ctx context.Context, d time.Duration) error {
 		e.unlock()
 		return e.wrapError("extend", script.ReleaseContextError(ctx))
 	}
-	op := e.addOpLocked(newExtendOp(g, lease.Round(d)))
+	op := e.addOpLocked(&pendingOp{kind: opExtend, grant: g, lease: lease.Round(d), leaseDeadline: g.lease.Deadline()})
 	e.sendAndUnlock()
 	return e.waitForOp(ctx, op, "extend", false)
 }

@@ -63,26 +63,6 @@ func newReleaseOp(g *grant) *pendingOp {
 	return &pendingOp{kind: opRelease, grant: g, leaseDeadline: g.lease.Deadline()}
 }
 
-func newExtendOp(g *grant, lease time.Duration) *pendingOp {
-	return &pendingOp{kind: opExtend, grant: g, lease: lease, leaseDeadline: g.lease.Deadline()}
-}
-
-func newReenterOp(g *grant, w *waiter) *pendingOp {
-	return &pendingOp{kind: opReenter, grant: g, waiter: w, lease: w.req.keyTTL()}
-}
-
-func newRollbackOp(w *waiter, err error) *pendingOp {
-	return &pendingOp{kind: opRollback, waiter: w, errAfterRollback: err}
-}
-
-func newTopUpOp(g *grant, lease time.Duration) *pendingOp {
-	return &pendingOp{kind: opTopUp, grant: g, lease: lease}
-}
-
-func newMinHoldOp(g *grant) *pendingOp {
-	return &pendingOp{kind: opMinHold, grant: g, leaseDeadline: g.lease.Deadline()}
-}
-
 // hasReenteringWaiter reports whether op is a re-entry whose caller still waits for it.
 func (op *pendingOp) hasReenteringWaiter() bool { return op.kind == opReenter && op.waiter != nil }
 

@@ -70,7 +70,7 @@ func (e *entry) reenterLocked(now time.Time, w *waiter, parent *grant) {
 	e.moveWaiterLocked(w, waiterReentering)
 	g := e.addGrantLocked(now, &w.req, parent, e.tokenForLocked(&w.req), grantPending)
 	g.useLease(parent.lease) // until Redis replies
-	e.addOpLocked(newReenterOp(g, w))
+	e.addOpLocked(&pendingOp{kind: opReenter, grant: g, waiter: w, lease: w.req.keyTTL()})
 }
 
 // reenterLocallyLocked grants a re-entry without a command. It returns nil if Redis must confirm it.
