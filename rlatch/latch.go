@@ -142,7 +142,7 @@ func (l *Latch) mutate(ctx context.Context, opName string, op numbered.Operation
 //   - ErrInvalid: the name is invalid, or the key holds another kind of value
 //   - ErrUnavailable, ErrDenied, ErrClosed, or the context's error
 func (l *Latch) Count(ctx context.Context) (int64, error) {
-	count, err := l.obj.Number(ctx, "read latch")
+	count, err := l.obj.Number(ctx, "read latch", 0)
 	return max(count, 0), err
 }
 

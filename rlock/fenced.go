@@ -69,7 +69,7 @@ func tokenKey(key string) string { return keys.Prefixed("redisson_lock_token", k
 func (l *FencedLock) CurrentToken(ctx context.Context) (int64, error) {
 	obj := l.lock.Object()
 	token := obj.WithKey(tokenKey(obj.RedisKey()), "no fencing token that could still grow")
-	n, err := token.Number(ctx, "read the token of")
+	n, err := token.Number(ctx, "read the token of", 0)
 	if n < 0 {
 		return 0, l.lock.BadTokenError()
 	}

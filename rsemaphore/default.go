@@ -1,7 +1,6 @@
 package rsemaphore
 
 import (
-	"context"
 	"strconv"
 
 	"github.com/holdfast-go/holdfast/internal/conn/script"
@@ -76,18 +75,6 @@ func (e *Expirable) warnOfStored(total string, site hold.CallSite) {
 		Kind: HandleKind, Name: e.Name(), Stored: total, Default: strconv.FormatInt(e.defaultPermits, 10), Site: site,
 		Remedy: "use WithLimit, which stores no number; or call SetPermits with the default if Java clients share the name",
 	})
-}
-
-// availableOrDefault reads the number of free permits, which is the default if the key is missing.
-func (s *Semaphore) availableOrDefault(ctx context.Context) (int64, error) {
-	value, err := s.obj.Read(ctx, opRead, script.NewQuery(script.Get, s.obj.RedisKey()))
-	switch {
-	case err != nil:
-		return 0, err
-	case value.IsNil:
-		return s.defaultPermits, nil
-	}
-	return s.obj.ParseNumber(ctx, value.Text)
 }
 
 // discardable returns how many of the expired permits, which n.free includes, permits_default.lua

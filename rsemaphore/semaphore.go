@@ -1,6 +1,7 @@
 package rsemaphore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strconv"
@@ -106,13 +107,7 @@ func (s *Semaphore) TryAcquire(ctx context.Context, n int64, opts ...Option) err
 
 func (s *Semaphore) acquire(ctx context.Context, n int64, opts []Option, blocking bool) error {
 	options, optionsErr := hold.ParseNonLockOptions(opAcquire, s.Name(), opts, false)
-	if err := s.validateCount(opAcquire, n, 1); err != nil {
-		return err
-	}
-	if optionsErr != nil {
-		return optionsErr
-	}
-	if err := s.obj.ValidateOpen(ctx, opAcquire); err != nil {
+	if err := cmp.Or(s.validateCount(opAcquire, n, 1), optionsErr, s.obj.ValidateOpen(ctx, opAcquire)); err != nil {
 		return err
 	}
 	finish := s.svc.Notify.BeginAcquire(s.subject(ctx, n))
@@ -229,10 +224,7 @@ func (s *Semaphore) ReleaseIfExists(ctx context.Context, n int64) (bool, error) 
 //
 // Redisson: availablePermits.
 func (s *Semaphore) Available(ctx context.Context) (int64, error) {
-	if s.defaultPermits != 0 {
-		return s.availableOrDefault(ctx)
-	}
-	return s.obj.Number(ctx, opRead)
+	return s.obj.Number(ctx, opRead, s.defaultPermits)
 }
 
 // Drain acquires all free permits and returns their number. If the number of free permits is negative, Drain returns

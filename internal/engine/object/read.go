@@ -32,11 +32,14 @@ func (o *Object) KeyExists(ctx context.Context, op string) (bool, error) {
 	return value.N > 0, err
 }
 
-// Number returns the integer stored at the object's key, or 0 if the key is missing. Errors are as for Read.
-func (o *Object) Number(ctx context.Context, op string) (int64, error) {
+// Number returns the integer stored at the object's key, or ifMissing if the key is missing. Errors are as for Read.
+func (o *Object) Number(ctx context.Context, op string, ifMissing int64) (int64, error) {
 	value, err := o.Read(ctx, op, script.NewQuery(script.Get, o.key))
-	if err != nil || value.IsNil {
+	switch {
+	case err != nil:
 		return 0, err
+	case value.IsNil:
+		return ifMissing, nil
 	}
 	return o.ParseNumber(ctx, value.Text)
 }
