@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/base/task"
 )
 
 const (
@@ -110,11 +111,8 @@ func (w *Watchdog) applyResults(b *batch, results []Result) {
 			l.lastErr = nil
 			r.Asked = cmp.Or(r.Asked, b.sentAt)
 			l.Extend(r.Asked, w.cfg.Lease)
-			at := w.nextRenewal(l)
-			if next := r.Asked.Add(w.period); next.After(at) { // at is in the past if an earlier, longer lease still applies
-				at = next
-			}
-			w.scheduleLocked(l, at)
+			// nextRenewal is in the past if an earlier, longer lease still applies.
+			w.scheduleLocked(l, task.Later(w.nextRenewal(l), r.Asked.Add(w.period)))
 		case Gone:
 			w.dropLocked(l)
 		default:

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/base/task"
 )
 
 // ShortTimeout is the timeout of an inline command, and the least timeout of WithShortTimeout.
@@ -28,10 +30,7 @@ func (r *Runner) Postpone(key string, deadline time.Time, timeout time.Duration,
 	if lastErr != nil && !IsTimeout(lastErr) {
 		return deadline
 	}
-	if postponed := r.MovedAt(key).Add(timeout); postponed.After(deadline) {
-		return postponed
-	}
-	return deadline
+	return task.Later(deadline, r.MovedAt(key).Add(timeout))
 }
 
 // callTimeout is the timer of a deadline that Postpone moves.

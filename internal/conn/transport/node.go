@@ -54,10 +54,9 @@ func (t *Transport) Primaries(ctx context.Context) (nodes []script.Node, err err
 // routedPrimaries returns the addresses to which go-redis sends the slots, of which there are at most the given number. With
 // CLUSTER SHARDS it also lists primaries without a slot, such as a dead one that was replaced.
 func (t *Transport) routedPrimaries(ctx context.Context, most int) map[string]bool {
-	const slots = 16384
-	var isSeen [slots]bool
+	var isSeen [keys.Slots]bool
 	routed := make(map[string]bool)
-	for i, seen := 0, 0; seen < slots && len(routed) < most; i++ {
+	for i, seen := 0, 0; seen < keys.Slots && len(routed) < most; i++ {
 		key := strconv.Itoa(i)
 		if slot := keys.Slot(key); !isSeen[slot] {
 			isSeen[slot], seen = true, seen+1

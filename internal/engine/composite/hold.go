@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/engine/core"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lease"
@@ -69,9 +70,7 @@ func (g *Hold) Snapshot() []hold.Impl {
 func (g *Hold) raise(end *time.Time, d time.Duration) []hold.Impl {
 	g.Mu.Lock()
 	defer g.Mu.Unlock()
-	if t := time.Now().Add(min(d, lease.Max)); t.After(*end) {
-		*end = t
-	}
+	*end = task.Later(*end, time.Now().Add(min(d, lease.Max)))
 	return g.Members
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/engine/owner"
 )
@@ -179,9 +180,7 @@ func (b *blockers) record(req *request) {
 func (b *blockers) age(busy []busyReply) time.Duration {
 	var newest time.Time
 	for _, r := range busy {
-		if since := b.holders[r.index].since; since.After(newest) {
-			newest = since
-		}
+		newest = task.Later(newest, b.holders[r.index].since)
 	}
 	if newest.IsZero() {
 		return 0

@@ -1,6 +1,10 @@
 package sched
 
-import "time"
+import (
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/base/task"
+)
 
 // never is the end of a wait that has no limit.
 var never = time.Unix(1<<40, 0)
@@ -39,23 +43,13 @@ func (c *Contender) IsQueued() bool { return c.place >= Front }
 // AddCaller records a caller that waits. need is how long it takes from its grant on, and waitEnd is zero if only
 // the deadline limits its wait.
 func (c *Contender) AddCaller(deadline Deadline, need time.Duration, waitEnd time.Time) {
-	if useful := firstOf(deadline.NearAt(need), waitEnd); useful.After(c.usefulUntil) {
-		c.usefulUntil = useful
-	}
-	if end := firstOf(deadline.at, waitEnd); end.After(c.waitsUntil) {
-		c.waitsUntil = end
-	}
+	c.usefulUntil = task.Later(c.usefulUntil, firstOf(deadline.NearAt(need), waitEnd))
+	c.waitsUntil = task.Later(c.waitsUntil, firstOf(deadline.at, waitEnd))
 }
 
 // firstOf returns the earlier of two limits. A zero one is never reached.
 func firstOf(a, b time.Time) time.Time {
-	first := never
-	for _, limit := range [...]time.Time{a, b} {
-		if !limit.IsZero() && limit.Before(first) {
-			first = limit
-		}
-	}
-	return first
+	return task.Sooner(task.Sooner(a, b), never)
 }
 
 // Attempt returns the arguments of an attempt that is sent now. demand is how many permits all callers want.

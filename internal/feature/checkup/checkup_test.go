@@ -29,7 +29,7 @@ func TestCoverFindsAPrimaryWithOneSlot(t *testing.T) {
 	l := layoutOf([]redis.ClusterSlot{
 		{Start: 0, End: 6, Nodes: primary("a")},
 		{Start: 7, End: 7, Nodes: primary("b")},
-		{Start: 8, End: slotCount - 2, Nodes: primary("a")},
+		{Start: 8, End: keys.Slots - 2, Nodes: primary("a")},
 	})
 	cover := func(prefix string) (slots []int) {
 		found, err := l.cover(func(name string) (string, error) { return prefix + name, nil })
@@ -41,7 +41,7 @@ func TestCoverFindsAPrimaryWithOneSlot(t *testing.T) {
 	}
 	slots := cover("app:")
 	require.Len(t, slots, 3)
-	require.Subset(t, slots, []int{7, slotCount - 1})
+	require.Subset(t, slots, []int{7, keys.Slots - 1})
 	require.Equal(t, []int{keys.Slot("app")}, cover("{app}:"))
 }
 

@@ -17,18 +17,17 @@ import (
 )
 
 const (
-	slotCount = 16384
 	// sampledRanges is how many equal ranges of slots are probed if the cluster doesn't reveal its layout.
 	sampledRanges = 128
 	// maxNames is how many names are tried to find a key for each primary. It misses a primary with a single slot
 	// once in nine million runs.
-	maxNames = 16 * slotCount
+	maxNames = 16 * keys.Slots
 	// namesForOneSlot is after how many names in the same slot the client's prefix is taken to have a hash tag.
 	namesForOneSlot = 8
 )
 
 // layout assigns each slot to a group. One probe per group covers the cluster.
-type layout [slotCount]int16
+type layout [keys.Slots]int16
 
 // layoutOf groups slots by their primary. The slots without one are group 0.
 func layoutOf(ranges []redis.ClusterSlot) *layout {
@@ -42,7 +41,7 @@ func layoutOf(ranges []redis.ClusterSlot) *layout {
 		if groups[primary] == 0 {
 			groups[primary] = int16(len(groups) + 1)
 		}
-		for slot := max(r.Start, 0); slot <= min(r.End, slotCount-1); slot++ {
+		for slot := max(r.Start, 0); slot <= min(r.End, keys.Slots-1); slot++ {
 			l[slot] = groups[primary]
 		}
 	}
@@ -53,7 +52,7 @@ func layoutOf(ranges []redis.ClusterSlot) *layout {
 func sampledLayout() *layout {
 	var l layout
 	for slot := range l {
-		l[slot] = int16(slot * sampledRanges / slotCount)
+		l[slot] = int16(slot * sampledRanges / keys.Slots)
 	}
 	return &l
 }
