@@ -1,6 +1,7 @@
 package holdfastotel
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -59,12 +60,8 @@ func Instrument(opts ...Option) holdfast.Option {
 			set(&c)
 		}
 	}
-	if c.meters == nil {
-		c.meters = otel.GetMeterProvider()
-	}
-	if c.tracers == nil {
-		c.tracers = otel.GetTracerProvider()
-	}
+	c.meters = cmp.Or(c.meters, otel.GetMeterProvider())
+	c.tracers = cmp.Or(c.tracers, otel.GetTracerProvider())
 	meter := c.meters.Meter(scope)
 	r := &recorder{instruments: newInstruments(meter), meter: meter, tracer: c.tracers.Tracer(scope), ofName: c.ofName}
 	return holdfast.WithInstrumentation(holdfast.Instrumentation{Wait: r.wait, Hold: r.hold, Job: r.job, Observe: r.observe, HeldBack: r.heldBack})

@@ -1,6 +1,7 @@
 package holdfastui
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/holdfast-go/holdfast"
@@ -68,10 +69,7 @@ func matchesReported(readings []reading, name string) bool {
 
 // fullKey returns the scanned key that a report has abbreviated, or else key.
 func (t *table) fullKey(key string) string {
-	if full, ok := t.longKeys[key]; ok {
-		return full
-	}
-	return key
+	return cmp.Or(t.longKeys[key], key)
 }
 
 // isUnresolved reports whether key is abbreviated, and no scan has its full form. A search for each such key would delay the page

@@ -128,8 +128,7 @@ func (i Info) MarshalJSON() ([]byte, error) {
 		j.Key = valid(i.Key)
 	}
 	if i.TTL != 0 {
-		ttl := millis(i.TTL)
-		j.TTL = &ttl
+		j.TTL = new(millis(i.TTL))
 	}
 	for _, h := range i.Holders {
 		long, _ := i.HoldOf(h.Owner)

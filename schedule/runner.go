@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -103,8 +104,5 @@ func (r *runner) logRelease(name string, err error) {
 }
 
 func (r *runner) logger() *slog.Logger {
-	if r.log == nil {
-		return slog.Default()
-	}
-	return r.log
+	return cmp.Or(r.log, slog.Default())
 }

@@ -152,8 +152,5 @@ func (p *program) warnf(format string, args ...any) {
 
 // redisURL returns the URL from the flag or the environment, or "" if neither is set.
 func (p *program) redisURL() string {
-	if p.redisFlag != "" {
-		return p.redisFlag
-	}
-	return p.env.get(urlVariable)
+	return cmp.Or(p.redisFlag, p.env.get(urlVariable))
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"sync"
 )
@@ -101,10 +102,8 @@ func (f *fleet) forward(ctx context.Context, e event) {
 // order sends an order to the given pods. It ignores write errors, because listen reports a pod's exit.
 func (f *fleet) order(do string, numbers ...int) {
 	for _, p := range f.pods {
-		for _, n := range numbers {
-			if p.number == n {
-				_ = json.NewEncoder(p.orders).Encode(order{do})
-			}
+		if slices.Contains(numbers, p.number) {
+			_ = json.NewEncoder(p.orders).Encode(order{do})
 		}
 	}
 }

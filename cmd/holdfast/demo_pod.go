@@ -261,11 +261,10 @@ func (d *demoPodRun) lead(ctx context.Context) error {
 		return err
 	}
 	d.emit(podLeads, "leads")
-	outlived := time.NewTimer(demoLeadTime)
-	defer outlived.Stop()
+	outlived := time.After(demoLeadTime)
 	for {
 		select {
-		case <-outlived.C:
+		case <-outlived:
 			d.emit(podStill, "still leads after %v: its lease of %v is renewed", demoLeadTime, demoLease)
 		case <-hold.Context().Done():
 			return context.Cause(hold.Context())
@@ -283,10 +282,8 @@ func (d *demoPodRun) emit(name, format string, args ...any) {
 
 // sleep simulates work that stops when ctx is canceled.
 func sleep(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(d):
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -92,10 +93,7 @@ func (r *reporter) event(e event) {
 
 // verdict prints the checks and reports whether all passed.
 func (r *reporter) verdict(found result) bool {
-	ok := true
-	for _, c := range found.Checks {
-		ok = ok && c.OK
-	}
+	ok := !slices.ContainsFunc(found.Checks, func(c check) bool { return !c.OK })
 	if r.json {
 		r.line(struct {
 			At    float64 `json:"at"`
