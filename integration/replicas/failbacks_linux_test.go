@@ -104,7 +104,10 @@ func TestMigrationToAServerWithoutSentinels(t *testing.T) {
 				s.Kill()
 			}
 			control := d.establish(d.opens(url), 1)[0]
-			d.must(errors.Join(subject.Lock("n").Do(d.ctx, nothing), control.Lock("n").Do(d.ctx, nothing)))
+			for range restTime/time.Second + 2 { // a client that has just woken is not yet in use
+				pause(time.Second)
+				d.must(errors.Join(subject.Lock("n").Do(d.ctx, nothing), control.Lock("n").Do(d.ctx, nothing)))
+			}
 			pause(c.rest)
 			if c.hasSubscriber {
 				listener := promoted.Admin().Subscribe(d.ctx, "__sentinel__:hello")

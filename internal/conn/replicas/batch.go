@@ -102,7 +102,7 @@ func (g Grants) Admit() (Admission, *Census) {
 		return AwaitsCount, nil
 	case r.isRetiredLocked(g.count):
 		return Retired, nil
-	case g.count == nil && g.sentAt.Before(r.retired.until) && r.reliesOnCountsLocked(): // its connection has ended before the count
+	case g.count == nil && g.sentAt.Before(r.retired.until) && r.reliesOnCountsLocked(): // it was planned before the retirement
 		return AwaitsCount, nil
 	case r.awaitsCensus:
 		return AwaitsCensus, &Census{r}

@@ -70,12 +70,15 @@ func TestRetiredPrimaryDoesNotReturnEarly(t *testing.T) {
 	}
 }
 
-// A connection can end between the reply of a script and the count that follows it.
+// A batch that was planned before the retirement has asked for no count, and only a count tells the two servers apart.
 func TestGrantWithoutItsCountMayBeFromARetiredPrimary(t *testing.T) {
 	b := newUncounted(t)
 	b.sees(b.oldPrimary(follower("a", 0)))
+	sentAt, plan := b.now, b.Plan(b.now)
+	require.False(t, plan.Counts)
 	b.followsSuccessor()
-	require.Equal(t, AwaitsCount, b.admission(nil))
+	admission, _ := b.observe(Batch{SentAt: sentAt, RepliedAt: b.now, Need: plan.Need, Acks: plan.Need, HasGrant: true}).Admit()
+	require.Equal(t, AwaitsCount, admission)
 	require.Equal(t, Admitted, b.admission(b.successor()))
 
 	b.pass(retirementTime)
