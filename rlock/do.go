@@ -28,7 +28,7 @@ func do(ctx context.Context, l Locker, fn func(ctx context.Context) error, acqui
 // run calls fn as a function that Shutdown waits for, and then releases h. Inside do, its variables would be on the stack during
 // the acquisition, which makes it more expensive for a new goroutine to grow its stack.
 func (h *Hold) run(ctx context.Context, fn func(ctx context.Context) error) error {
-	f := lease.NewFunction(h.state().InnerContext(), h.Name(), lease.OriginOf(ctx), lease.NoGrace)
+	f := lease.NewFunction(h.state().InnerContext(), h.state(), h.Name(), lease.OriginOf(ctx), lease.NoGrace)
 	holders, others := appendHolders(make([]*core.Services, 0, 1), h.impl), h.memberClients()
 	defer func() {
 		for _, client := range append(holders, others...) {

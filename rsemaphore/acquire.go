@@ -73,7 +73,7 @@ func (e *Expirable) Do(ctx context.Context, fn func(ctx context.Context) error, 
 	if err != nil {
 		return err
 	}
-	f := lease.NewFunction(p.Context(), e.Name(), lease.OriginOf(ctx), lease.NoGrace)
+	f := lease.NewFunction(p.Context(), contextHolder{p}, e.Name(), lease.OriginOf(ctx), lease.NoGrace)
 	defer e.svc.Drain.EndFunction(f)
 	if err := e.svc.Drain.BeginFunction(ctx, f); err != nil {
 		fn = func(context.Context) error { return err } // hold.Do still releases the permit

@@ -47,6 +47,16 @@ var runners = map[string]runner{
 	"write":  doOf(func(p process) rlock.Locker { return p[0].RWLock("n").Write() }),
 	"multi":  doOf(func(p process) rlock.Locker { return p[0].MultiLock(p[0].Lock("n"), opaque{p[1].Lock("n:2")}) }),
 	"quorum": doOf(func(p process) rlock.Locker { return rlock.Quorum(p[0].Lock("n"), p[1].Lock("n"), p[2].Lock("n")) }),
+	"multi of one client": doOf(func(p process) rlock.Locker {
+		return p[0].MultiLock(p[0].Lock("n"), p[0].FairLock("n:2"), p[0].RWLock("n:3").Write())
+	}),
+	"nested multi": doOf(func(p process) rlock.Locker {
+		return p[0].MultiLock(opaque{p[0].MultiLock(p[0].Lock("n"), p[0].Lock("n:2"))}, p[0].Lock("n:3"))
+	}),
+	"re-entry of a multi": func(ctx context.Context, p process, fn func(context.Context) error) error {
+		multi := p[0].MultiLock(p[0].Lock("n"), p[0].Lock("n:2"))
+		return multi.Do(ctx, func(ctx context.Context) error { return multi.Do(ctx, fn) })
+	},
 	"permit": func(ctx context.Context, p process, fn func(context.Context) error) error {
 		return p[0].ExpirableSemaphore("n").WithLimit(1).Do(ctx, fn)
 	},

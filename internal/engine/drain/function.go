@@ -52,7 +52,7 @@ func (s *State) OfferFunction(f *lease.Function, hasMember func() bool) {
 // Protect is BeginFunction for a function that is about to run under h, a lock of this client. The caller must call EndFunction
 // after it has released h, also after an error.
 func (s *State) Protect(ctx context.Context, h hold.Impl, grace lease.Grace) (*lease.Function, error) {
-	f := lease.NewFunction(h.InnerContext(), h.Name(), lease.OriginOf(ctx), grace)
+	f := lease.NewFunction(h.InnerContext(), h, h.Name(), lease.OriginOf(ctx), grace)
 	return f, s.BeginFunction(ctx, f)
 }
 

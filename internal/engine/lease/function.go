@@ -3,6 +3,7 @@ package lease
 import (
 	"context"
 	"iter"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -33,6 +34,10 @@ type Function struct {
 	graceful    *Function
 	isGraceOver atomic.Bool
 	isCanceled  atomic.Bool // its context may have had another cause by then
+
+	mu sync.Mutex
+	// holder is nil once it has ended, as ctx is. It may be more than the holder of ctx: a multi lock has the context of its last member.
+	holder Holder
 }
 
 // Origin is where in the user's code a call was made, as far as its context shows.
@@ -70,10 +75,9 @@ func (o Origin) OwnerID() string {
 	return o.owner.ID()
 }
 
-// NewFunction returns the function that is about to run with held, the context of a hold or permit. origin is that of the call
-// that runs it.
-func NewFunction(held context.Context, name string, origin Origin, grace Grace) *Function {
-	f := &Function{Name: name, origin: origin}
+// NewFunction returns the function that is about to run with held, the context of holder. origin is that of the call that runs it.
+func NewFunction(held context.Context, holder Holder, name string, origin Origin, grace Grace) *Function {
+	f := &Function{Name: name, origin: origin, holder: holder}
 	if grace == WithGrace {
 		f.graceful = f
 	} else if origin.function != nil {
@@ -90,7 +94,12 @@ func NewFunction(held context.Context, name string, origin Origin, grace Grace) 
 func (f *Function) Origin() Origin { return f.origin }
 
 // End records that f has returned, and that its hold is released.
-func (f *Function) End() { f.ctx.Store(nil) }
+func (f *Function) End() {
+	f.ctx.Store(nil)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.holder = nil
+}
 
 // Cancel cancels the context of f with ErrClosed. Its hold goes on.
 func (f *Function) Cancel() {
@@ -114,10 +123,13 @@ func HasGrace(ctx context.Context) bool {
 
 // HoldIDs returns the IDs of the hold of f, or nil if f has ended.
 func (f *Function) HoldIDs() []uint64 {
-	if c := f.ctx.Load(); c != nil {
-		return c.HoldIDs()
+	f.mu.Lock()
+	holder := f.holder
+	f.mu.Unlock()
+	if holder == nil {
+		return nil
 	}
-	return nil
+	return holder.HoldIDs()
 }
 
 // Around yields the contexts of the hold of f and of the holds around it, the innermost first.
