@@ -338,6 +338,27 @@ func TestFirstMemberDoesNotAdmitAMultiLock(t *testing.T) {
 		})
 }
 
+func TestContextOfEachMemberBelongsToTheFunctionOfAMultiLock(t *testing.T) {
+	playEach(t, 1, map[string]string{"first": "a", "middle": "b", "last": "c"}, func(s scene, name string) {
+		c := s.client("app")
+		around := take(s, s.Ctx, c.Lock("around"))
+		result := s.running(func() error {
+			return c.MultiLock(c.Lock("a"), c.Lock("b"), c.Lock("c")).Do(around.Context(), func(ctx context.Context) error {
+				member, _ := holdfast.HoldOf(ctx, name)
+				inside := must(c.Lock("inside").Lock(member.Context()))
+				assert.ErrorIs(s, awaitCancel(member.Context()), context.Canceled)
+				assert.ErrorIs(s, context.Cause(member.Context()), holdfast.ErrClosed)
+				assert.NoError(s, around.Context().Err(), "that hold isn't the function's")
+				time.Sleep(2 * commandTimeout)
+				return inside.Unlock(ctx)
+			})
+		})
+		require.ErrorIs(s, c.Shutdown(noDeadline), holdfast.ErrUncertain)
+		require.NotEmpty(s, s.holders("inside"), "the function relies on it")
+		require.ErrorIs(s, (<-result).Err, holdfast.ErrClosed)
+	})
+}
+
 func TestLeadersConsumerStartsNoChargeDuringShutdown(t *testing.T) {
 	play(t, func(s scene) {
 		c, interrupted := s.client("app"), 0

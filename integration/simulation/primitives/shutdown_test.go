@@ -258,7 +258,10 @@ func TestShutdownDoesNotInterruptAReleaseInsideAFunction(t *testing.T) {
 // Shutdown may release a hold between its grant and the start of its function.
 func TestFunctionDoesNotStartAfterShutdownHasBegun(t *testing.T) {
 	multi := doOf(func(p process) rlock.Locker { return p[0].MultiLock(p[0].Lock("n"), p[0].Lock("n:2")) })
-	playEach(t, 1, map[string]runner{"plain": runners["plain"], "multi": multi, "permit": runners["permit"], "Ensure": graceful["Ensure"], "Idempotent": graceful["Idempotent"]},
+	withOwner := func(ctx context.Context, p process, fn func(context.Context) error) error {
+		return multi(holdfast.WithOwner(ctx), p, fn)
+	}
+	playEach(t, 1, map[string]runner{"plain": runners["plain"], "multi": multi, "multi with an owner": withOwner, "permit": runners["permit"], "Ensure": graceful["Ensure"], "Idempotent": graceful["Idempotent"]},
 		func(s scene, run runner) {
 			var c *holdfast.Client
 			var hasBegun atomic.Bool

@@ -3,7 +3,7 @@ package lease
 import (
 	"context"
 	"iter"
-	"sync"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -30,14 +30,12 @@ type Function struct {
 	Name   string
 	origin Origin                  // of the call that runs it
 	ctx    atomic.Pointer[Context] // nil once it has ended, so that a hold from inside it keeps no other hold reachable
+	// levels is how many contexts, from ctx outward, belong to its hold. A multi lock has one for each member, and none of its own.
+	levels int
 	// graceful is the nearest function with a grace, from this one outward, or nil.
 	graceful    *Function
 	isGraceOver atomic.Bool
 	isCanceled  atomic.Bool // its context may have had another cause by then
-
-	mu sync.Mutex
-	// holder is nil once it has ended, as ctx is. It may be more than the holder of ctx: a multi lock has the context of its last member.
-	holder Holder
 }
 
 // Origin is where in the user's code a call was made, as far as its context shows.
@@ -77,7 +75,7 @@ func (o Origin) OwnerID() string {
 
 // NewFunction returns the function that is about to run with held, the context of holder. origin is that of the call that runs it.
 func NewFunction(held context.Context, holder Holder, name string, origin Origin, grace Grace) *Function {
-	f := &Function{Name: name, origin: origin, holder: holder}
+	f := &Function{Name: name, origin: origin}
 	if grace == WithGrace {
 		f.graceful = f
 	} else if origin.function != nil {
@@ -85,26 +83,50 @@ func NewFunction(held context.Context, holder Holder, name string, origin Origin
 	}
 	if c := innermost(held); c != nil { // a custom Locker may have returned any context
 		f.ctx.Store(c)
-		c.function.Store(f)
+		f.levels = levelsOf(holder, c)
+		for c := range f.contexts {
+			c.function.Store(f)
+		}
 	}
 	return f
+}
+
+// levelsOf counts the contexts of holder, from its innermost one outward. The holds around it are older than all its members.
+func levelsOf(holder Holder, innermost *Context) int {
+	if innermost.holder == holder {
+		return 1
+	}
+	levels, own := 1, holder.HoldIDs()
+	if len(own) == 0 {
+		return levels
+	}
+	first := slices.Min(own)
+	for c := range innermost.enclosing.outward {
+		if ids := c.HoldIDs(); len(ids) == 0 || slices.Min(ids) < first {
+			break
+		}
+		levels++
+	}
+	return levels
+}
+
+// contexts yields the contexts of the hold of f, or none if f has ended.
+func (f *Function) contexts(yield func(*Context) bool) {
+	for c, left := f.ctx.Load(), f.levels; c != nil && left > 0 && yield(c); left-- {
+		c = c.enclosing
+	}
 }
 
 // Origin returns the origin of the call that runs f.
 func (f *Function) Origin() Origin { return f.origin }
 
 // End records that f has returned, and that its hold is released.
-func (f *Function) End() {
-	f.ctx.Store(nil)
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.holder = nil
-}
+func (f *Function) End() { f.ctx.Store(nil) }
 
 // Cancel cancels the context of f with ErrClosed. Its hold goes on.
 func (f *Function) Cancel() {
 	f.isCanceled.Store(true)
-	if c := f.ctx.Load(); c != nil {
+	for c := range f.contexts {
 		c.End(errs.ErrClosed)
 	}
 }
@@ -122,14 +144,11 @@ func HasGrace(ctx context.Context) bool {
 }
 
 // HoldIDs returns the IDs of the hold of f, or nil if f has ended.
-func (f *Function) HoldIDs() []uint64 {
-	f.mu.Lock()
-	holder := f.holder
-	f.mu.Unlock()
-	if holder == nil {
-		return nil
+func (f *Function) HoldIDs() (ids []uint64) {
+	for c := range f.contexts {
+		ids = append(ids, c.HoldIDs()...)
 	}
-	return holder.HoldIDs()
+	return ids
 }
 
 // Around yields the contexts of the hold of f and of the holds around it, the innermost first.
