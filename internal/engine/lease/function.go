@@ -96,13 +96,13 @@ func levelsOf(holder Holder, innermost *Context) int {
 	if innermost.holder == holder {
 		return 1
 	}
-	levels, own := 1, holder.HoldIDs()
-	if len(own) == 0 {
-		return levels
+	own := holder.HoldIDs()
+	if len(own) == 0 { // a fake hold
+		return 0
 	}
-	first := slices.Min(own)
+	levels, first := 1, slices.Min(own)
 	for c := range innermost.enclosing.outward {
-		if ids := c.HoldIDs(); len(ids) == 0 || slices.Min(ids) < first {
+		if ids := c.HoldIDs(); len(ids) == 0 || ids[0] < first { // only the first ID of a quorum is sure to be in own
 			break
 		}
 		levels++
