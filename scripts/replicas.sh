@@ -9,5 +9,6 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 source scripts/namespaces.sh
 scripts/programs.sh others >/dev/null # HAProxy
+go build -race=false -o /dev/null ./cmd/holdfast # a test builds it, and can download no module from its namespace
 # The cases mostly wait. With the race detector, ten of them would saturate two processors, and so cause the pauses that they count.
 go test "${flags[@]}" -race=false -parallel 10 ./integration/replicas "$@"
