@@ -19,11 +19,13 @@ for tool in sh cat kill sleep; do
   ln -s busybox "$root/bin/$tool"
 done
 cp -L "$server" "$root/usr/local/bin/redis-server"
-# Copy the server's shared libraries to the same paths.
-ldd "$server" | grep -o '/[^ ]*\.so[^ ]*' | sort -u | while read -r lib; do
+# Copy the server's shared libraries to the same paths. The image has no ld.so.cache, so the loader is told their directories.
+libraries=$(ldd "$server" | grep -o '/[^ ]*\.so[^ ]*' | sort -u)
+while read -r lib; do
   install -D "$lib" "$root$lib"
-done
+done <<<"$libraries"
+directories=$(xargs -n 1 dirname <<<"$libraries" | sort -u | paste -s -d :)
 tar -C "$root" -c . | docker import \
-  -c 'ENV PATH=/usr/local/bin:/bin' -c 'WORKDIR /data' \
+  -c 'ENV PATH=/usr/local/bin:/bin' -c "ENV LD_LIBRARY_PATH=$directories" -c 'WORKDIR /data' \
   -c 'CMD ["redis-server","--save","","--protected-mode","no"]' - "$tag" >/dev/null
 echo "$tag"
