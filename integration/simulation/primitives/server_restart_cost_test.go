@@ -122,6 +122,18 @@ func TestBusyReplyBeginsThePause(t *testing.T) {
 	}
 }
 
+func TestPausedCallIsGrantedWhenThePauseEnds(t *testing.T) {
+	playEach(t, 1, tries, func(s scene, try grantCall) {
+		c := s.client("app")
+		require.NoError(s, try(s.Ctx, c, "before"))
+		s.restart(0, keepAll, c)
+		require.NoError(s, bubble.ErrOf(c.Lock("n").IsLocked(s.Ctx)), "reconnecting takes a random time")
+		began := time.Now()
+		require.NoError(s, try(s.Ctx, c, "n"))
+		s.RequireElapsed(began, restartPause, 10, "granted") // Idempotent needs the most round trips
+	})
+}
+
 func TestWithoutRestartPauseNoCallFailsAndHoldersStillCheck(t *testing.T) {
 	playEach(t, 1, takers, func(s scene, acquire taker) {
 		c := s.client("app", holdfast.WithoutRestartPause())

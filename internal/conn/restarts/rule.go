@@ -115,6 +115,13 @@ func (r *Rule) IsPaused(now time.Time) bool {
 	return r.pause.isOn(now)
 }
 
+// PauseEnd returns when the latest pause ends. It is zero until a script has worked after the restart.
+func (r *Rule) PauseEnd() time.Time {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.pause.endsAt
+}
+
 // OnStarting records that the server has refused a command because it loads its data or waits for its cluster. Earlier holders
 // can't check their holds then, so the server's youth begins only now.
 func (r *Rule) OnStarting(now time.Time) {

@@ -47,6 +47,14 @@ func (p Pause) Error() string { return errs.ErrUnavailable.Error() + ": " + stri
 // Unwrap returns ErrPaused and ErrUnavailable.
 func (Pause) Unwrap() []error { return []error{ErrPaused, errs.ErrUnavailable} }
 
+// RestartError is the ErrRestarted of a grant. It tells Backoff when a retry will count.
+type RestartError struct{ PauseEnd time.Time }
+
+func (RestartError) Error() string { return ErrRestarted.Error() }
+
+// Unwrap returns ErrRestarted.
+func (RestartError) Unwrap() error { return ErrRestarted }
+
 // Paused returns Server.Err for key if that is ErrPaused, and otherwise nil.
 func (r *Runner) Paused(key string) error {
 	if err := r.Server(key).Err(); errors.Is(err, ErrPaused) {

@@ -70,7 +70,7 @@ const (
 type Backoff time.Duration
 
 // Next returns the delay before the next retry, with jitter, and advances the backoff. The last attempt was sent
-// at sentAt and failed with err. The time that it took counts toward the delay.
+// at sentAt and failed with err. The time that it took counts toward the delay, which doesn't outlast a restart's pause.
 func (b *Backoff) Next(sentAt time.Time, err error) time.Duration {
 	d := time.Duration(*b)
 	*b = Backoff(task.Backoff{First: firstBackoff, Max: MaxBackoff}.After(d))
@@ -79,7 +79,11 @@ func (b *Backoff) Next(sentAt time.Time, err error) time.Duration {
 		*b = Backoff(min(d+time.Millisecond, MaxBackoff))
 	}
 	d = task.Jitter(d)
-	return max(d-time.Since(sentAt), min(d, firstBackoff))
+	d = max(d-time.Since(sentAt), min(d, firstBackoff))
+	if restart, ok := errors.AsType[RestartError](err); ok && time.Now().Before(restart.PauseEnd) {
+		return min(d, time.Until(restart.PauseEnd))
+	}
+	return d
 }
 
 // SleepBackoff logs a failed attempt and blocks until the retry is due, stop is closed or the client is closed.

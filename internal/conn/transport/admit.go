@@ -104,6 +104,9 @@ func (t *Transport) replicasAdmission(ctx context.Context, s *server, key string
 // the outcome of the call.
 func (t *Transport) object(reply *script.Reply, s *server, objection error) {
 	reply.Err, reply.MaybeRan = objection, true
+	if errors.Is(objection, script.ErrRestarted) {
+		reply.Err = script.RestartError{PauseEnd: s.restarts.PauseEnd()}
+	}
 	switch {
 	case errors.Is(objection, script.ErrPaused):
 		s.recordPause()
