@@ -47,7 +47,7 @@ func (p Pause) Error() string { return errs.ErrUnavailable.Error() + ": " + stri
 // Unwrap returns ErrPaused and ErrUnavailable.
 func (Pause) Unwrap() []error { return []error{ErrPaused, errs.ErrUnavailable} }
 
-// RestartError is the ErrRestarted of a grant. It tells Backoff when a retry will count.
+// RestartError is the ErrRestarted of a grant. PauseEnd is when a retry will count, or zero if that is unknown.
 type RestartError struct{ PauseEnd time.Time }
 
 func (RestartError) Error() string { return ErrRestarted.Error() }

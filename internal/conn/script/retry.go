@@ -70,7 +70,8 @@ const (
 type Backoff time.Duration
 
 // Next returns the delay before the next retry, with jitter, and advances the backoff. The last attempt was sent
-// at sentAt and failed with err. The time that it took counts toward the delay, which doesn't outlast a restart's pause.
+// at sentAt and failed with err. The time that it took counts toward the delay. After a RestartError, the delay
+// ends with the pause at the latest.
 func (b *Backoff) Next(sentAt time.Time, err error) time.Duration {
 	d := time.Duration(*b)
 	*b = Backoff(task.Backoff{First: firstBackoff, Max: MaxBackoff}.After(d))
@@ -80,8 +81,8 @@ func (b *Backoff) Next(sentAt time.Time, err error) time.Duration {
 	}
 	d = task.Jitter(d)
 	d = max(d-time.Since(sentAt), min(d, firstBackoff))
-	if restart, ok := errors.AsType[RestartError](err); ok && time.Now().Before(restart.PauseEnd) {
-		return min(d, time.Until(restart.PauseEnd))
+	if restart, ok := errors.AsType[RestartError](err); ok && !restart.PauseEnd.IsZero() {
+		return min(d, max(time.Until(restart.PauseEnd), 0))
 	}
 	return d
 }
