@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
@@ -205,7 +206,10 @@ func TestResumeOvertakesLocalWaiters(t *testing.T) {
 func TestReentriesLeaveNoMemoryBehind(t *testing.T) {
 	redistest.Long(t)
 	const holds = 1000
-	c := clienttest.Connect(t)
+	// A busy machine makes the client open more connections, whose default buffers would count as 260 bytes for each hold.
+	c := clienttest.New(t, redistest.For(t).Client(t, func(o *redis.Options) {
+		o.ReadBufferSize, o.WriteBufferSize, o.PipelineReadBufferSize, o.PipelineWriteBufferSize = 4096, 4096, 4096, 4096
+	}))
 	live := func() (bytes int64) {
 		var m runtime.MemStats
 		for range 3 { // memory that cleanups hold is freed only by a later collection
