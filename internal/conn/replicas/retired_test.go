@@ -85,6 +85,23 @@ func TestGrantWithoutItsCountMayBeFromARetiredPrimary(t *testing.T) {
 	require.Equal(t, Admitted, b.admission(nil))
 }
 
+// A proxy offers both primaries. The old one replies at once, so nearly every count that is due by time goes to it.
+func TestSuccessorIsCountedBeforeItsShortfallLowersTheNeed(t *testing.T) {
+	b := newUncounted(t)
+	old := func() *Count { return b.oldPrimary(follower("a", 0)) }
+	b.sees(old())
+	for range 2 {
+		batch := Batch{SentAt: b.now, Need: 1, HasGrant: true}
+		if b.Plan(b.now).Counts {
+			batch.Count = b.successor()
+		}
+		b.pass(MaxWait / 2)
+		batch.RepliedAt = b.now
+		b.observe(batch)
+	}
+	require.Equal(t, Retired, b.admission(old()))
+}
+
 func TestServerThatHidesItsCountGrantsDuringARetirement(t *testing.T) {
 	b := newUncounted(t)
 	b.sees(b.oldPrimary(follower("a", 0)))

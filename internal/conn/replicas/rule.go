@@ -126,7 +126,8 @@ func (r *Rule) Plan(now time.Time) Plan {
 	}
 	r.usedAt = now
 	reliesOnCounts := r.reliesOnCountsLocked()
-	isStale := r.state == Uncounted || now.Before(r.retired.until) || now.Sub(r.count.AskedAt) >= restTime
+	// A shortfall may come from a successor that only some connections reach, and only its own batch can count it.
+	isStale := r.state == Uncounted || r.state == Doubting || now.Before(r.retired.until) || now.Sub(r.count.AskedAt) >= restTime
 	counts := !now.Before(r.countAt) || reliesOnCounts && isStale
 	if counts && !reliesOnCounts {
 		r.countAt = now.Add(refusalInterval)
