@@ -63,3 +63,17 @@ func TestRandomIDs(t *testing.T) {
 		comparable(`key z | zset | no ttl | \x0f`+a+`\x02\x00\x00\x00 <now0s>`, &names), "another length byte")
 	require.Equal(t, "key h | hash | no ttl | a 2 b 1", comparable("key h | hash | no ttl | b 1 a 2", &names))
 }
+
+// The order of members is compared only if their scores determine it.
+func TestOrderOfMembers(t *testing.T) {
+	const deadlines, heartbeats = "key redisson_lock_timeout:{n} | zset | no ttl | ", "key redisson_lock_alive:{n} | zset | no ttl | "
+	for name, c := range map[string]struct{ key, seen, want string }{
+		"equal scores":     {deadlines, "c <now+9s> b <now+9s> a <now+9s>", "a <now+9s> b <now+9s> c <now+9s>"},
+		"different scores": {deadlines, "d <now+8s> c <now+9s> b <now+9s> a <now+10s>", "d <now+8s> b <now+9s> c <now+9s> a <now+10s>"},
+		"heartbeats":       {heartbeats, "c <now+29s> b <now+30s> a <now+30s>", "a <now+30s> b <now+30s> c <now+29s>"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			require.Equal(t, c.key+c.want, comparable(c.key+c.seen, &idNames{}))
+		})
+	}
+}

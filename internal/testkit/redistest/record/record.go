@@ -104,31 +104,41 @@ func Read(tb testing.TB, file string) []Section {
 	return sections
 }
 
-// comparable sorts the fields of a hash and replaces random IDs with names.
+// comparable replaces random IDs with names, and sorts the fields and members whose order varies between runs.
 func comparable(line string, names *idNames) string {
 	parts := strings.Split(line, " | ")
 	if len(parts) != 4 {
 		return line
 	}
-	words := strings.Split(parts[3], " ")
+	pairs := slices.Collect(slices.Chunk(strings.Split(parts[3], " "), 2))
 	switch parts[1] {
 	case "hash":
-		pairs := slices.Collect(slices.Chunk(words, 2))
 		slices.SortFunc(pairs, slices.Compare[[]string])
-		words = slices.Concat(pairs...)
 	case "zset":
-		for i := 0; i < len(words); i += 2 {
-			words[i] = names.of(words[i])
+		for _, pair := range pairs {
+			pair[0] = names.of(pair[0])
 		}
-		// Redis orders members with equal scores by their bytes, which are random.
-		for i := 2; i < len(words); i += 2 {
-			if words[i+1] == words[i-1] && words[i] < words[i-2] {
-				words[i], words[i-2] = words[i-2], words[i]
-			}
-		}
+		sortMembers(parts[0], pairs)
 	}
-	parts[3] = strings.Join(words, " ")
+	parts[3] = strings.Join(slices.Concat(pairs...), " ")
 	return strings.Join(parts, " | ")
+}
+
+// sortMembers sorts the members of a sorted set by name, unless their scores determine their order.
+func sortMembers(key string, pairs [][]string) {
+	if strings.HasPrefix(key, "key redisson_lock_alive:") { // waiters renew their heartbeats in any order
+		slices.SortFunc(pairs, slices.Compare[[]string])
+		return
+	}
+	// Redis orders members with equal scores by their bytes, which are random.
+	for len(pairs) > 0 {
+		tied := 1
+		for tied < len(pairs) && pairs[tied][1] == pairs[0][1] {
+			tied++
+		}
+		slices.SortFunc(pairs[:tied], slices.Compare[[]string])
+		pairs = pairs[tied:]
+	}
 }
 
 // idNames names the random IDs of one section in order of appearance, so that a permit can be recognized across
