@@ -174,7 +174,8 @@ func (d *deployment) openConnections(t *testing.T, c *holdfast.Client, n int) {
 }
 
 // Calls occupy the connections to the frozen primary, and the first renewal is due just after it has frozen. A limited
-// pool gets the longer timeout only with the default lease.
+// pool gets the longer timeout only with the default lease. The cases don't run in parallel, because the handshakes of one
+// failover occupy two cores.
 func TestHoldsSurviveTheFailoverOfAFrozenPrimary(t *testing.T) {
 	const each = 8
 	for name, tt := range map[string]struct {
@@ -191,7 +192,6 @@ func TestHoldsSurviveTheFailoverOfAFrozenPrimary(t *testing.T) {
 		"cluster/30s": {topology.Cluster, 30 * time.Second, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			d := deploy(t, tt.kind, withTLS, time.Second)
 			opts := append([]holdfast.Option{holdfast.WithLease(tt.lease)}, tt.opts...)
 			pools := []string{"", "&max_active_conns=2"}
