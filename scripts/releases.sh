@@ -2,9 +2,9 @@
 # The last release, and how scripts/compat.sh and scripts/compare.sh build a commit. The caller sets root to the repository's root.
 
 # A full hash, so that it can be fetched.
-last_release=a73f538724d4fb5bd2811c7ffc22da67cabdc708
+last_release=496e92c79b95239a77059a3e3cc68393f8cdf66b
 # The format that the last release stores: the N of a file test/compat/testdata/formatN.go.
-last_format=7
+last_format=8
 
 # unpack puts the files of a commit into a new directory.
 unpack() {
