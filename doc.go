@@ -17,7 +17,7 @@
 //	if err != nil {
 //		return err
 //	}
-//	defer client.Shutdown(context.Background()) // releases what is still held
+//	defer client.Shutdown(context.Background()) // lets the work under locks finish
 //
 // # Work under the hold
 //

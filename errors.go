@@ -33,7 +33,7 @@ var ErrLost = errs.ErrLost
 var ErrHeldTooLong = errs.ErrHeldTooLong
 
 // ErrReleased is the cause with which Hold.Context is canceled when the hold is released. If work fails with it, the
-// work was still running after Unlock, Detach or [Client.Shutdown]. Finish the work first.
+// work was still running after Unlock or Detach. Finish the work first.
 var ErrReleased = errs.ErrReleased
 
 // ErrNotHeld means that there is no hold to release or extend. A [NotHeldError] has the reason: [NeverHeld], [Lost] or
@@ -109,7 +109,7 @@ var ErrReentry = errs.ErrReentry
 var ErrUpgrade = errs.ErrUpgrade
 
 // ErrClosed means that the client, or its go-redis client, was closed. It is also the cause with which [Client.Shutdown] cancels
-// a function under a lock. Close your own go-redis client only after Shutdown.
+// the context of a hold. Close your own go-redis client only after Shutdown.
 //
 // go-redis also reports a closed client if a failover or a streaming provider of credentials interrupts the handshake of
 // a connection. The client then sends its command again, so a call returns ErrClosed only if that happens four times in a row.
@@ -178,6 +178,6 @@ const (
 	// Lost means that the hold expired or was removed by someone else. From [Client.Resume], it can also mean that the
 	// handle was already used, or that the client has another prefix.
 	Lost Reason = errs.Lost
-	// GivenBack means that the hold was already released, by an earlier Unlock or by [Client.Shutdown].
+	// GivenBack means that the hold was already released by an earlier Unlock.
 	GivenBack Reason = errs.GivenBack
 )

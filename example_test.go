@@ -34,7 +34,7 @@ func ExampleClient() {
 	}
 	fmt.Println("holding", hold.Name())
 	fmt.Println("unlock:", hold.Unlock(ctx))
-	fmt.Println("shutdown:", client.Shutdown(ctx)) // releases what is still held
+	fmt.Println("shutdown:", client.Shutdown(ctx)) // lets the work under locks finish
 	// Output:
 	// holding example:order
 	// unlock: <nil>

@@ -11,26 +11,21 @@ import (
 	"github.com/holdfast-go/holdfast/internal/engine/lease"
 )
 
-// Shutdown lets the work that has begun finish, releases all holds and closes the client. Call it when the process stops. It
+// Shutdown lets the work that has begun finish, and closes the client. It releases nothing: only its holder releases a hold. It
 // blocks for four steps:
 //
-//  1. Waiters and new acquisitions get [ErrClosed]. An acquisition still works inside a live hold or permit of this client, and
-//     for an explicit owner that holds something. [Ensure], [Client.Idempotent] and holdfasthttp.Idempotency begin only
-//     inside one another.
-//  2. It waits up to 10 s for these three, and up to one command timeout for the holds and permits of Lock and Acquire.
-//     This step takes at most half of the time that ctx has left.
-//  3. It cancels the functions of Do, elections, groups and jobs, and all others that still run, with the cause ErrClosed. It waits
-//     for them until shortly before the deadline of ctx, or else for one command timeout. Within that time, a hold that outlasts
-//     its function gets up to one command timeout. An interrupted function must return an error.
-//  4. It releases every hold that no running function relies on, even if other work under that hold is still running.
+//  1. Waiters and new acquisitions get [ErrClosed], except inside a hold, or for an explicit owner that holds something.
+//  2. It waits up to 10 s for [Ensure], [Client.Idempotent] and holdfasthttp.Idempotency, and one command timeout for the holds of
+//     Lock and Acquire. That takes at most half of the time that ctx has left.
+//  3. It cancels the contexts of holds and functions with the cause ErrClosed. It renews the leases and waits for the releases
+//     until shortly before the deadline of ctx, or else for one command timeout.
+//  4. It awaits the commands in flight. What is still held is logged, and left to expire.
 //
-// With nothing held, that takes no time. Without a deadline, it takes at most [about 18 s]. If ctx ends meanwhile, Shutdown returns
-// within 200 ms. A ctx that has already ended counts as one without a deadline; [Client.Close] doesn't wait.
+// Without a deadline, that takes at most [about 18 s]. If ctx ends meanwhile, Shutdown returns within 200 ms. A ctx that has already
+// ended counts as one without a deadline.
 //
-// Errors:
-//
-//   - [ErrUncertain] if something is left to expire, or an idempotent result may not be stored.
-//   - The errors of the releases, such as [ErrDenied].
+// It returns [ErrUncertain] if a hold is left or an idempotent result may not be stored, and [ErrDenied] if Redis has refused a
+// function's release.
 //
 // [about 18 s]: https://github.com/holdfast-go/holdfast/blob/main/docs/reliability.md#shutdown
 func (c *Client) Shutdown(ctx context.Context) error {
@@ -44,20 +39,31 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	if task.IsClosed(svc.Tasks.Done()) {
 		return errors.Join(svc.Drain.CutOffError(), c.close(ctx))
 	}
-	ctx, stop := lease.IgnoreHoldEnd(ctx) // the steps 3 and 4 cancel the context of a hold
+	ctx, stop := lease.IgnoreHoldEnd(ctx) // step 3 cancels the context of a hold
 	defer stop()
-	err := svc.Drain.Run(ctx)
-	if site := hold.CallSiteAt(1); svc.Drain.IsTransportClosed() {
-		svc.Notify.WarnAboutCode(site, "holdfast: the go-redis client was closed before Shutdown, so a release has failed: "+
-			"call Shutdown first, and then close the go-redis client", "asked", site)
-	}
-	if key, n := svc.Drain.UnreleasedPermits(); n > 0 { // no error, because another process may release them
-		svc.Notify.Log.Warn("holdfast: Shutdown has left permits of a plain semaphore; they leak unless another process releases them", "key", key, "permits", n)
-	}
+	left, err := svc.Drain.Run(ctx)
+	c.logLeftovers(hold.CallSiteAt(1), left)
 	return errors.Join(err, c.close(ctx))
 }
 
-// Close stops the client without releasing its holds, which expire with their leases. Prefer [Client.Shutdown]. Waiters
+// logLeftovers logs what the Shutdown at site leaves in Redis, also without a logger, because a defer drops its error.
+func (c *Client) logLeftovers(site hold.CallSite, left []drain.Hold) {
+	svc := c.services
+	if svc.Drain.IsTransportClosed() {
+		svc.Notify.WarnAboutCode(site, "holdfast: the go-redis client was closed before Shutdown, so a release has failed: "+
+			"call Shutdown first, and then close the go-redis client", "asked", site)
+	}
+	if len(left) > 0 {
+		svc.Notify.WarnAboutCode(left[0].Site, "holdfast: Shutdown has left holds to expire, because their holders have not released them",
+			"holds", len(left), "name", left[0].Name, "taken", left[0].Site)
+	}
+	if key, n := svc.Drain.UnreleasedPermits(); n > 0 { // no error, because another process may release them
+		svc.Notify.WarnAboutCode(site, "holdfast: Shutdown has left permits of a plain semaphore; they leak unless another process releases them",
+			"key", key, "permits", n)
+	}
+}
+
+// Close stops the client without waiting for its holds, which expire with their leases. Prefer [Client.Shutdown]. Waiters
 // get [ErrClosed], and the contexts of holds are canceled with that cause. The permits of a plain semaphore can leak if
 // a command for them is in flight. If the client was created by [Open], Close also closes its go-redis client. Further
 // calls do nothing.

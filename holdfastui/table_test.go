@@ -1,6 +1,7 @@
 package holdfastui
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/url"
@@ -13,7 +14,6 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/inspect"
-	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -57,11 +57,12 @@ func TestSummaryDropsADeadlockThatHasEndedWhileAScanIsReused(t *testing.T) {
 	x, y := lock(t, a, "x"), lock(t, b, "y")
 	var calls sync.WaitGroup
 	t.Cleanup(calls.Wait)
-	calls.Go(func() { _, _ = a.Lock("y").Lock(x.Context()) })
-	calls.Go(func() { _, _ = b.Lock("x").Lock(y.Context()) })
+	nothing := func(context.Context) error { return nil }
+	calls.Go(func() { _ = a.Lock("y").Do(x.Context(), nothing) })
+	calls.Go(func() { _ = b.Lock("x").Do(y.Context(), nothing) })
 	await(t, slowMachineHandler(a), "/?lock=x", "<h2>Deadlock") // so that the scan has it, and not only the rereads
 	h := awaitScan(t, connect(t, redistest.For(t).URL()), "/", "2 deadlocked")
-	require.NoError(t, errors.Join(clienttest.ShutdownAtOnce(t.Context(), a), clienttest.ShutdownAtOnce(t.Context(), b)))
+	require.NoError(t, errors.Join(x.Unlock(t.Context()), y.Unlock(t.Context()), a.Shutdown(t.Context()), b.Shutdown(t.Context())))
 	await(t, h, "/", "Nothing is held")
 }
 

@@ -42,10 +42,11 @@ func (h *Hold) Name() string { return h.state().Name() }
 // When the hold ends, context.Cause returns:
 //   - ErrLost if the hold was lost. An expiring hold is canceled before anyone else can acquire the lock.
 //   - ErrHeldTooLong, which matches ErrLost, at the limit that [AtMost] has set.
-//   - ErrReleased after Unlock, Detach or Client.Shutdown.
+//   - ErrReleased after Unlock or Detach.
 //   - ErrClosed after Client.Close.
 //
-// Inside Do, Client.Shutdown cancels the context with ErrClosed, and the hold lasts until the function returns.
+// Client.Shutdown cancels the context with ErrClosed while the hold goes on. Stop the work then, and call Unlock or Detach. The
+// lease is renewed for as long as Shutdown waits.
 //
 // For a MultiLock, the context is canceled as soon as any member is lost or released.
 //

@@ -44,7 +44,7 @@ import (
 //
 // While a server is down, its client logs a warning for each member that is lost, so give each client a logger that
 // identifies its server. Shutdown takes seconds for a client whose server is down, so shut the clients down
-// concurrently, with a deadline. The Shutdown of any client that has a member of the hold cancels the function of Do.
+// concurrently, with a deadline. The Shutdown of any client that has a member of the hold cancels the hold's context.
 //
 // [How to do distributed locking]: https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-locking.html
 // [Is Redlock safe?]: http://antirez.com/news/101

@@ -27,21 +27,24 @@ func TestCrashedReaderExpiresWithItsLease(t *testing.T) {
 	nothingLeft(t, rdb, t.Name())
 }
 
-// Shutdown releases both modes, and waiters leave no tickets.
-func TestShutdownReleasesBothModes(t *testing.T) {
+// Shutdown waits for both modes, and waiters leave no tickets.
+func TestShutdownAwaitsBothModes(t *testing.T) {
 	t.Parallel()
 	c, rdb := clienttest.Connect(t), redistest.For(t).Client(t)
 	other := clienttest.Connect(t)
 	rw := c.RWLock(t.Name())
-	mustLock(t, rw.Write(), as(t, "a"))
-	mustLock(t, rw.Read(), as(t, "a"))
+	written, read := mustLock(t, rw.Write(), as(t, "a")), mustLock(t, rw.Read(), as(t, "a"))
 	w, r := locking(as(t, "b"), rw.Write()), locking(as(t, "c"), rw.Read())
 	waiting(t, rdb, t.Name(), "writers", 1)
 	waiting(t, rdb, t.Name(), "readers", 1)
 	after := locking(as(t, "d"), other.RWLock(t.Name()).Write())
-	require.NoError(t, clienttest.ShutdownAtOnce(t.Context(), c))
+	shutdown := make(chan error, 1)
+	go func() { shutdown <- c.Shutdown(t.Context()) }()
 	require.ErrorIs(t, (<-w).err, holdfast.ErrClosed)
 	require.ErrorIs(t, (<-r).err, holdfast.ErrClosed)
+	unlock(t, written)
+	unlock(t, read)
+	require.NoError(t, redistest.Receive(t, shutdown, "Shutdown returns"))
 	unlock(t, awaitHold(t, after, "it was all released"))
 	nothingLeft(t, rdb, t.Name())
 }

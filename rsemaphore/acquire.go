@@ -171,6 +171,7 @@ func (a *acquisition) run(ctx context.Context, acquire, undo func() error) (perm
 		return nil, errs.Join(fmt.Errorf("%w: %s %s", errs.ErrClosed, a.op, errs.Quote(a.sem.Name())), undo())
 	}
 	for _, p := range permits {
+		a.svc.Drain.InterruptIfLate(ctx, p.grant)
 		if tracker := p.grant.tracker; tracker != nil { // there is an observer
 			trackers = append(trackers, tracker)
 			p.parent = tracker.Enter(ctx)

@@ -33,6 +33,8 @@ func (p *Permit) Detach() (handle string, err error) {
 	if g.limit.IsSet() {
 		return "", g.limit.ErrDetach(p.Name())
 	}
+	g.svc.Drain.BeginRequest() // Shutdown waits until the permit has ended here too
+	defer g.svc.Drain.EndRequest()
 	if err := g.sem.extend(context.Background(), g.id, max(g.svc.Lease, g.lease.Duration())); err != nil {
 		return "", err
 	}

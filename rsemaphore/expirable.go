@@ -30,7 +30,7 @@ var (
 	permitsScript = numbered.NewScript("permits",
 		wait.Script+script.Read(lua, "number.lua", "permits_expiry.lua", "expired.lua", "permits_acquire.lua", "permits_release.lua", "permits_settle.lua"),
 		script.Read(lua, "add.lua", "set.lua", "permits_counter.lua", "expire.lua", "delete.lua", "permits_default.lua",
-			"permits_missing.lua", "permits_extend.lua", "permits_resume.lua", "permits_set.lua", "permits_abandon.lua"))
+			"permits_missing.lua", "permits_extend.lua", "permits_resume.lua", "permits_set.lua"))
 	renewScript  = script.Load(lua, "permits_expiry.lua", "permits_renew.lua")
 	countsScript = script.Load(lua, "permits_look.lua")
 )
@@ -119,8 +119,7 @@ func (e *Expirable) Acquired(ctx context.Context) (int64, error) {
 // lease is extended too, and the permit may have been acquired by any client.
 //
 // Suppose that client A acquires a permit with a fixed lease, and client B extends it. The permit's context in A still
-// ends when the lease that A knows of expires. A's Shutdown doesn't release the permit, unless A has itself extended
-// the permit at least as far as B has.
+// ends when the lease that A knows of expires. Until then, A's Shutdown waits for the permit; [Permit.Detach] avoids that.
 //
 // With TLS, the client may take 5 s to retry a command that gets no reply, and Extend can fail before that retry. So
 // call Extend while well over 5 s of the lease remain, or use a lease that the client renews.
@@ -146,14 +145,13 @@ func (e *Expirable) Extend(ctx context.Context, id string, d time.Duration) erro
 
 func (e *Expirable) extend(ctx context.Context, i id, d time.Duration) error {
 	op := numbered.Operation{Verb: "extend", Args: script.ArgsOf(string(i), d.Milliseconds(), e.channel), Grants: true, Essential: true}
-	const opName = "extend a permit of"
-	own, ok := e.registry.beginExtend(permitKey{e.obj.RedisKey(), i})
-	if !ok {
-		return cmp.Or(e.obj.Validate(ctx, opName), fmt.Errorf("%w: %s %s", errs.ErrClosed, opName, errs.Quote(e.Name())))
+	own, latest := e.lookup(i), time.Now().Add(e.svc.CommandTimeout) // the operation can't run after latest
+	op.OnLateResult = func(reply numbered.Reply) {
+		if own != nil {
+			own.noteExtended(reply, d, latest)
+		}
 	}
-	latest := time.Now().Add(e.svc.CommandTimeout) // at which the operation can run
-	op.OnLateResult = func(reply numbered.Reply) { e.registry.endExtend(own, reply, d, latest) }
-	reply, err := e.obj.MutateHeld(ctx, opName, e.applyDefault(op))
+	reply, err := e.obj.MutateHeld(ctx, "extend a permit of", e.applyDefault(op))
 	if !reply.Canceled {
 		op.OnLateResult(reply)
 	}

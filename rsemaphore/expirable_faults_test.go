@@ -69,24 +69,13 @@ func TestExpirableReleaseSucceedsWithCanceledContext(t *testing.T) {
 	redistest.Eventually(t, func() bool { return available(t, e) == 2 }, "both are released")
 }
 
-// Shutdown releases permits. Close leaves them to expire.
-func TestShutdownReleasesPermitsAndCloseDoesNot(t *testing.T) {
+func TestCloseLeavesPermitsToExpire(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	look := clienttest.Connect(t).ExpirableSemaphore(t.Name())
 	set(t, look, 10)
 	c := clienttest.Connect(t)
 	ps, err := c.ExpirableSemaphore(t.Name()).AcquireN(ctx, 4)
-	require.NoError(t, err)
-	require.NoError(t, clienttest.ShutdownAtOnce(ctx, c))
-	require.EqualValues(t, 10, available(t, look))
-	require.ErrorIs(t, context.Cause(ps[0].Context()), holdfast.ErrReleased)
-	require.ErrorIs(t, ps[0].Release(ctx), holdfast.ErrNotHeld)
-	_, err = c.ExpirableSemaphore(t.Name()).Acquire(ctx)
-	require.ErrorIs(t, err, holdfast.ErrClosed)
-
-	c = clienttest.Connect(t)
-	ps, err = c.ExpirableSemaphore(t.Name()).AcquireN(ctx, 4)
 	require.NoError(t, err)
 	permit := ps[0].Context()
 	require.NoError(t, c.Close())

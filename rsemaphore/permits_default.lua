@@ -4,7 +4,7 @@
 --
 -- KEYS     see expired.lua
 -- ARGV     default: an integer > 0; channel: notified when the default is set; name:
---          'acquire', 'release', 'abandon', 'extend' or 'add'; then the arguments of that operation
+--          'acquire', 'release', 'extend' or 'add'; then the arguments of that operation
 --
 -- Returns  the reply of the operation. If the stored total differs from the default at an acquire that is granted
 --          or refused as a whole, a colon and that total follow
@@ -41,7 +41,7 @@ function operations.with_default(cmd, default, channel, name, ...)
   end
   discard(expired)
   local reply = cmd:run(name, ...)
-  if name == 'release' or name == 'abandon' then
+  if name == 'release' then
     discard(math.floor(reply / 2))
   elseif name == 'acquire' and type(reply) == 'number' and set and free + used ~= default then
     return string.format('%.0f:%.0f', reply, free + used)

@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"strconv"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/engine/core"
+	"github.com/holdfast-go/holdfast/internal/engine/drain"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/numbered"
 	"github.com/holdfast-go/holdfast/internal/engine/object"
@@ -228,7 +230,7 @@ func (s *Semaphore) Available(ctx context.Context) (int64, error) {
 }
 
 // Drain acquires all free permits and returns their number. If the number of free permits is negative, Drain returns
-// that negative number, and resets the number in Redis to 0.
+// that negative number, and resets the number in Redis to 0. Client.Shutdown treats Drain and its permits like those of Acquire.
 //
 // It returns the errors of TrySetPermits. After ErrUncertain the permits may have been acquired. If the error also
 // matches ErrNotReplicated, or if Redis has denied the command WAIT, the permits are
@@ -237,6 +239,12 @@ func (s *Semaphore) Available(ctx context.Context) (int64, error) {
 // Redisson: drainPermits.
 func (s *Semaphore) Drain(ctx context.Context) (int64, error) {
 	const what = "drain"
+	var acquired int64
+	s.svc.Drain.BeginPermits()
+	defer func() { s.svc.Drain.EndPermits(s.obj.RedisKey(), acquired) }()
+	if ctx != nil && s.svc.Drain.Refuses(ctx, drain.Call{}) {
+		return 0, fmt.Errorf("%w: %s %s", errs.ErrClosed, what, errs.Quote(s.Name()))
+	}
 	op := s.applyDefault(numbered.Operation{Verb: what})
 	op.Grants = true
 	op.OnUnreplicated = func(reply numbered.Reply) {
@@ -248,6 +256,8 @@ func (s *Semaphore) Drain(ctx context.Context) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
+	acquired = max(drained(reply), 0)
+	s.svc.Permits.Count(s.obj.RedisKey(), acquired)
 	return drained(reply), nil
 }
 

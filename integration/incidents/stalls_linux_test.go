@@ -15,7 +15,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/integration/internal/topology"
-	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
+	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -70,8 +70,10 @@ var stalledCalls = map[string]func(context.Context, *caller) error{
 	"TrySetPermits": func(ctx context.Context, c *caller) error { return errOf(c.Semaphore(c.name).TrySetPermits(ctx, 1)) },
 	"Inspect":       func(ctx context.Context, c *caller) error { return errOf(c.Inspect(ctx, c.name)) },
 	"Ping":          func(ctx context.Context, c *caller) error { return c.Ping(ctx) },
-	// During a wait for the hold, background commands would use up the control's connections, and its retries would end at a random time.
-	"Shutdown": func(ctx context.Context, c *caller) error { return clienttest.ShutdownAtOnce(ctx, c.Client) },
+	"Shutdown": func(ctx context.Context, c *caller) error {
+		_ = c.hold.Unlock(task.CanceledContext) // it goes on in the background, and Shutdown waits for it
+		return c.Shutdown(ctx)
+	},
 }
 
 func TestCallersDontWaitForAStalledConnection(t *testing.T) {

@@ -202,7 +202,10 @@ func churnClients(ctx context.Context, srv *redistest.Server, lease time.Duratio
 				}()
 				rest(ctx, 500*time.Millisecond)
 				if i%2 == 0 {
-					err = c.Shutdown(context.WithoutCancel(ctx))
+					shutdown := make(chan error, 1)
+					go func() { shutdown <- c.Shutdown(context.WithoutCancel(ctx)) }()
+					waits <- <-waits // the waiter ends first, or it would get the lock
+					err = errors.Join(h.Unlock(context.WithoutCancel(ctx)), <-shutdown)
 				} else {
 					err = c.Close()
 				}

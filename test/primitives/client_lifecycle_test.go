@@ -1,8 +1,8 @@
 package primitives
 
 import (
-	"context"
 	"errors"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -11,11 +11,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// Shutdown releases the holds of all owners and notifies waiters.
+// Shutdown ends the waiters, and waits for the holders.
 func TestShutdown(t *testing.T) {
 	t.Parallel()
 	rdb, keeper := redistest.For(t).Client(t), connect(t)
@@ -35,15 +34,16 @@ func TestShutdown(t *testing.T) {
 	awaitWaiter(t, rdb, taken.Name())
 	awaitWaiter(t, rdb, holds[0].Name())
 
-	require.NoError(t, clienttest.ShutdownAtOnce(t.Context(), c))
+	shutdown := async(func() (*holdfast.Hold, error) { return nil, c.Shutdown(t.Context()) })
 	require.ErrorIs(t, redistest.Receive(t, waiter, "waiters are notified").err, holdfast.ErrClosed)
+	for _, h := range slices.Backward(holds) {
+		require.NoError(t, h.Unlock(t.Context()))
+	}
+	require.NoError(t, redistest.Receive(t, shutdown, "Shutdown returns").err)
 	r := redistest.Receive(t, theirs, "others are let in")
 	require.NoError(t, r.err)
 	require.NoError(t, r.hold.Unlock(t.Context()))
 	require.Equal(t, []string{taken.Name()}, remainingKeys(t, rdb, t.Name()))
-	for _, h := range holds {
-		require.ErrorIs(t, context.Cause(h.Context()), holdfast.ErrReleased)
-	}
 	require.ErrorIs(t, errOf(c.Lock("n").Lock(t.Context())), holdfast.ErrClosed)
 	require.NoError(t, taken.Unlock(t.Context()))
 }

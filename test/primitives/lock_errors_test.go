@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/rlock"
 )
@@ -77,7 +76,7 @@ func TestScriptFlushCausesNoErrors(t *testing.T) {
 		for h, deadline := range kept {
 			requireRenewal(t, h, deadline)
 		}
-		require.NoError(t, errors.Join(flush(), clienttest.ShutdownAtOnce(ctx, renewing))) // flushes the log
+		require.NoError(t, errors.Join(flush(), renewing.Close())) // flushes the log
 		require.Zero(t, log.about("NOSCRIPT"), "a renewal logged NOSCRIPT")
 	})
 }

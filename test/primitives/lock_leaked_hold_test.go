@@ -14,7 +14,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/testkit/clienttest"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 	"github.com/holdfast-go/holdfast/relection"
 	"github.com/holdfast-go/holdfast/rlock"
@@ -99,7 +98,6 @@ func TestLeakedHoldStaysHeld(t *testing.T) {
 	require.Len(t, held, 1)
 	require.Equal(t, t.Name(), held[0].Name)
 	require.Contains(t, held[0].Where, "lock_leaked_hold_test.go:")
-	require.NoError(t, clienttest.ShutdownAtOnce(t.Context(), c))
 }
 
 // A lease that is extended repeatedly is never due for renewal.
@@ -192,7 +190,6 @@ func TestJSONLogHasTheCallSite(t *testing.T) {
 	acquireAndDrop(t, t.Context(), c.Lock(t.Name()))
 	collected(t, "it is logged", func() bool { return log.about("dropped without Unlock") > 0 })
 	require.Equal(t, 1, log.about(`"taken":"primitives/lock_leaked_hold_test.go:`))
-	require.NoError(t, clienttest.ShutdownAtOnce(t.Context(), c))
 }
 
 // The call site is the user's line, whichever wrapper acquires the lock.

@@ -50,13 +50,17 @@ func (p Place) ThousandsOfHolds(t *testing.T, n int) {
 	odd := hs[7]
 	require.NoError(t, rdb.Del(t.Context(), odd.Name()).Err())
 	require.NoError(t, rdb.LPush(t.Context(), odd.Name(), "somebody's list").Err())
-	AwaitRenewal(t, slices.Delete(hs, 7, 8)...)
+	hs = slices.Delete(hs, 7, 8)
+	AwaitRenewal(t, hs...)
 	redistest.Receive(t, odd.Context().Done(), "the hold that can't be renewed ends")
 	require.ErrorIs(t, context.Cause(odd.Context()), holdfast.ErrLost)
 	left, err := redistest.Keys(t.Context(), rdb, name)
 	require.NoError(t, err)
 	require.Len(t, left, n)
-	require.NoError(t, c.Shutdown(t.Context()))
+	for _, h := range hs {
+		g.Go(func() error { return h.Unlock(t.Context()) })
+	}
+	require.NoError(t, g.Wait())
 	require.NoError(t, rdb.Del(t.Context(), odd.Name()).Err())
 }
 

@@ -18,7 +18,7 @@ import (
 var locks = []history.Kind{history.Lock, history.Fair, history.Fenced, history.RW}
 
 // awaitIdle waits until the servers have no holds or subscriptions of this process. It runs while the client is open,
-// because Shutdown would release leaked holds and hide them. An undo in the background or a lost hold may take a lease
+// because leaked holds would expire after Shutdown. An undo in the background or a lost hold may take a lease
 // to disappear, or two if it was extended. A subscription takes its linger time.
 func (p *process) awaitIdle() error {
 	bound := 2*p.Lease + lingers

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// A leaked hold and a leaked subscription are detected before Shutdown would clean them up.
+// A leaked hold and a leaked subscription are detected while the client is open.
 func TestLeaksAreDetectedBeforeShutdown(t *testing.T) {
 	c, err := Config{
 		Process: 7, Addrs: []string{redistest.For(t).Addr()}, History: "none", Prefix: t.Name() + ":",

@@ -11,38 +11,6 @@ import (
 	"github.com/holdfast-go/holdfast/integration/simulation/bubble"
 )
 
-func requireNamesShutdown(s scene, err error) {
-	s.Helper()
-	require.ErrorContains(s, err, "Shutdown has released it")
-	require.NotContains(s, err.Error(), "already released")
-	require.ErrorIs(s, err, holdfast.ErrNotHeld)
-	require.NotErrorIs(s, err, holdfast.ErrLost)
-	require.NotErrorIs(s, err, holdfast.ErrClosed)
-	var notHeld *holdfast.NotHeldError
-	require.ErrorAs(s, err, &notHeld)
-	require.Equal(s, holdfast.GivenBack, notHeld.Reason)
-}
-
-func TestUnlockNamesShutdown(t *testing.T) {
-	eachKind(t, func(s scene, k *trial) {
-		h := take(s, s.Ctx, k.ours)
-		ctx := h.Context()
-		s.requireShutDown(k.us)
-		require.ErrorIs(s, s.ended(ctx), holdfast.ErrReleased)
-		requireNamesShutdown(s, h.Unlock(s.Ctx))
-	})
-}
-
-func TestReleaseOfAPermitNamesShutdown(t *testing.T) {
-	play(t, func(s scene) {
-		c := s.Connect()
-		p := must(onePermit(c).Acquire(s.Ctx))
-		require.NoError(s, c.Shutdown(s.Ctx))
-		require.ErrorIs(s, s.ended(p.Context()), holdfast.ErrReleased)
-		requireNamesShutdown(s, p.Release(s.Ctx))
-	})
-}
-
 func TestGoroutineWithTheContextOfAHoldIsAdvisedWithOwner(t *testing.T) {
 	play(t, func(s scene) {
 		c := s.client("app")

@@ -23,18 +23,12 @@ func TestShutdownAfterTheGoRedisClientWasClosedNamesTheOrder(t *testing.T) {
 		matches []error
 	}
 	holdLock := func(s scene, c *holdfast.Client, closeRedis func()) {
-		s.lock(plainSide(c))
+		unlockAtCancel(s.lock(plainSide(c)))
 		closeRedis()
 	}
 	playEach(t, 1, map[string]mistake{
-		"lock": {holdLock, time.Minute, []error{holdfast.ErrClosed, redis.ErrClosed, holdfast.ErrUncertain}},
-		"lock, short deadline": {holdLock, time.Second, []error{
-			holdfast.ErrClosed, redis.ErrClosed, holdfast.ErrUncertain, context.DeadlineExceeded,
-		}},
-		"permit": {func(s scene, c *holdfast.Client, closeRedis func()) {
-			must(onePermit(c).Acquire(s.Ctx))
-			closeRedis()
-		}, time.Minute, []error{holdfast.ErrClosed, redis.ErrClosed}},
+		"lock":                 {holdLock, time.Minute, []error{holdfast.ErrUncertain}},
+		"lock, short deadline": {holdLock, time.Second, []error{holdfast.ErrUncertain, context.DeadlineExceeded}},
 		"Unlock has failed": {func(s scene, c *holdfast.Client, closeRedis func()) {
 			h := s.lock(writeSide(c))
 			closeRedis()
@@ -85,7 +79,7 @@ func TestShutdownBlamesTheOrderOnlyIfAReleaseFoundTheClientClosed(t *testing.T) 
 		require.NoError(s, s.Redis(idle).Close())
 		require.NoError(s, idle.Shutdown(s.Ctx))
 
-		s.lock(cutOff.Lock("b"))
+		unlockAtCancel(s.lock(cutOff.Lock("b")))
 		s.Link(cutOff).Silence()
 		require.ErrorIs(s, cutOff.Shutdown(s.Ctx), holdfast.ErrUncertain)
 		s.Link(cutOff).Speak(0)

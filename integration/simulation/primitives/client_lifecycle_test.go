@@ -2,7 +2,6 @@ package primitives
 
 import (
 	"context"
-	"errors"
 	"strconv"
 	"sync"
 	"testing"
@@ -41,31 +40,7 @@ func TestClose(t *testing.T) {
 	})
 }
 
-// No release waits for the reply to another one.
-func TestShutdownReleasesConcurrently(t *testing.T) {
-	play(t, func(s scene) {
-		p, c := s.via()
-		var contexts []context.Context
-		for range 5 {
-			contexts = append(contexts, s.must(c.RWLock("n").Read().Lock(s.Ctx)).Context())
-		}
-		expirable := c.ExpirableSemaphore("permits")
-		require.NoError(s, bubble.ErrOf(expirable.TrySetPermits(s.Ctx, 1)))
-		permit, err := expirable.Acquire(s.Ctx)
-		require.NoError(s, err)
-
-		done := s.shutdownReleasingIn(c, bubble.RoundTrip)
-		resume := stall(s, p)
-		time.Sleep(bubble.Moment)
-		for _, ctx := range append(contexts, permit.Context()) {
-			require.Error(s, ctx.Err())
-		}
-		resume()
-		require.NoError(s, bubble.ErrOf(s.soon(done)))
-	})
-}
-
-// Shutdown also releases acquisitions in flight. No key is left when it returns.
+// Acquisitions in flight are undone. No key is left when it returns.
 func TestShutdownUnderLoad(t *testing.T) {
 	play(t, func(s scene) {
 		for phase := range time.Duration(6) {
@@ -81,12 +56,7 @@ func TestShutdownUnderLoad(t *testing.T) {
 							assert.ErrorIs(s, err, holdfast.ErrClosed)
 							return
 						}
-						if j%3 == 0 {
-							continue
-						}
-						if err := h.Unlock(ctx); err != nil && !errors.Is(err, holdfast.ErrClosed) {
-							assert.ErrorIs(s, err, holdfast.ErrNotHeld, "Shutdown has released it")
-						}
+						assert.NoError(s, h.Unlock(ctx))
 					}
 				})
 			}
@@ -104,7 +74,7 @@ func TestShutdownWithoutServer(t *testing.T) {
 	play(t, func(s scene) {
 		p, c := s.via()
 		for i := range 20 {
-			s.must(c.Lock(strconv.Itoa(i)).Lock(s.Ctx))
+			unlockAtCancel(s.must(c.Lock(strconv.Itoa(i)).Lock(s.Ctx)))
 		}
 		p.Blackhole(true)
 		defer p.Blackhole(false)

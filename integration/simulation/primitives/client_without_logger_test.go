@@ -403,7 +403,7 @@ func TestClientWithoutLoggerIsQuietAboutCorrectCode(t *testing.T) {
 		},
 		"a Shutdown with a fresh context": func(s scene) {
 			c := s.Connect()
-			take(s, s.Ctx, c.Lock("a"))
+			unlockAtCancel(take(s, s.Ctx, c.Lock("a")))
 			require.NoError(s, c.Shutdown(s.Ctx))
 		},
 		"a second Unlock with the context of the hold": func(s scene) {

@@ -194,10 +194,9 @@ func TestShutdownLeavesASlowLeaderToItsLease(t *testing.T) {
 func TestWatchEndsAtShutdown(t *testing.T) {
 	play(t, func(s scene) {
 		c := s.Connect()
-		_, err := c.Lock("other").Lock(s.Ctx)
-		require.NoError(s, err)
+		unlockAtCancel(s.must(c.Lock("other").Lock(s.Ctx)))
 		next := watch(s, c.Election(watchedName).Watch(s.Ctx))
-		_, err = next()
+		_, err := next()
 		require.NoError(s, err)
 		time.Sleep(time.Second)
 

@@ -144,6 +144,5 @@ func TestManyHoldsAreRenewedInBatches(t *testing.T) {
 			require.NoError(s, h.Context().Err())
 			require.Greater(s, s.Servers[0].DB().TTL(h.Name()), lease-renewal)
 		}
-		require.NoError(s, p.Shutdown(s.Ctx))
 	})
 }

@@ -198,14 +198,14 @@ func TestPermitsAreObserved(t *testing.T) {
 		require.NoError(s, s.Connect().ExpirableSemaphore(name).Release(s.Ctx, ps[3].ID(), ps[4].ID()))
 		require.ErrorIs(s, ps[3].Release(s.Ctx), holdfast.ErrLost)
 		requireLostAtRenewal(s, ps[4])
-		require.NoError(s, c.Shutdown(s.Ctx))
+		require.ErrorIs(s, c.Shutdown(s.timeout(time.Second)), holdfast.ErrUncertain, "the last permit is left")
 		mu.Lock()
 		defer mu.Unlock()
 		for id, n := range balance {
 			require.Zero(s, n, id)
 		}
 		require.Len(s, balance, 6)
-		require.Equal(s, map[string]int{"Wanted": 2, "Acquired": 6, "Refused": 1, "Released": 4, "HoldLost": 2, "Renewed": 1}, counts)
+		require.Equal(s, map[string]int{"Wanted": 2, "Acquired": 6, "Refused": 1, "Released": 3, "HoldLost": 3, "Renewed": 1}, counts)
 	})
 }
 

@@ -109,6 +109,5 @@ func TestRenewalBehindAShardingProxy(t *testing.T) {
 		for name, ctx := range held {
 			require.NoError(s, context.Cause(ctx), name)
 		}
-		require.NoError(s, c.Shutdown(s.Ctx))
 	})
 }

@@ -44,9 +44,7 @@ func TestFunctionWithAGraceFinishes(t *testing.T) {
 	arounds := map[string]runner{
 		"alone": func(ctx context.Context, _ process, fn func(context.Context) error) error { return fn(ctx) },
 		"Do":    runners["plain"],
-		"Lock": func(ctx context.Context, p process, fn func(context.Context) error) error {
-			return fn(must(p[0].Lock("n").Lock(ctx)).Context())
-		},
+		"Lock":  acquirers["plain"],
 		"a leader": func(ctx context.Context, p process, fn func(context.Context) error) error {
 			return p[0].Election("n").Run(ctx, func(ctx context.Context, _ relection.Term) error { return fn(ctx) })
 		},

@@ -66,12 +66,8 @@ type deploy struct {
 
 // occupant is work under a hold or permit.
 type occupant struct {
-	who    string
-	use    usage
-	parent *occupant
-	// isFunction is set for a function of holdfast. Shutdown must not release the holds inside and around it.
-	isFunction bool
-	hasLeft    bool
+	who string
+	use usage
 }
 
 // usage is what an occupant takes of a name.
@@ -88,7 +84,6 @@ type worker struct {
 	p       process
 	isRival bool
 	r       *rand.Rand
-	around  *occupant
 	depth   int
 }
 
@@ -292,30 +287,13 @@ func (d *deploy) checkGoroutines() {
 	}
 }
 
-// isProtectedLocked reports whether Shutdown must still leave its hold to o. It never takes a plain semaphore's permit.
-func (d *deploy) isProtectedLocked(o *occupant) bool {
-	if d.isPatientLocked() || strings.HasPrefix(o.who, "rival") || o.use.name == "counter" {
-		return true
-	}
-	return slices.ContainsFunc(d.inside, func(f *occupant) bool {
-		if f.use.name == "quorum" || o.use.name == "quorum" { // a client knows only its own functions, and a quorum's that has a hold of it
-			return f.isFunction && f.use.name == "quorum" && o.isIn(f)
-		}
-		return f.isFunction && (o.isIn(f) || f.isIn(o))
-	})
-}
-
-func (o *occupant) isIn(outer *occupant) bool {
-	return o != nil && !o.hasLeft && (o == outer || o.parent.isIn(outer))
-}
-
-// enter records o, and checks that its name has room for it.
+// enter records o, and checks that its name has room for it. All work ends within the rest of its lease, so no overlap is excused.
 func (d *deploy) enter(o *occupant) {
-	d.note("%s enters %v; function: %v", o.who, o.use, o.isFunction)
+	d.note("%s enters %v", o.who, o.use)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.inside = append(d.inside, o)
-	holders := slices.DeleteFunc(slices.Clone(d.inside), func(h *occupant) bool { return h.use.name != o.use.name || !d.isProtectedLocked(h) })
+	holders := slices.DeleteFunc(slices.Clone(d.inside), func(h *occupant) bool { return h.use.name != o.use.name })
 	for _, h := range holders {
 		if h.use.share > 0 && len(holders) > h.use.share {
 			d.Errorf("overlap at %v: %s enters %s beside %s", time.Since(d.start), o.who, o.use.name, holders[0].who)
@@ -328,7 +306,6 @@ func (d *deploy) leave(o *occupant) {
 	d.note("%s leaves %v", o.who, o.use)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	o.hasLeft = true
 	d.inside = slices.DeleteFunc(d.inside, func(other *occupant) bool { return other == o })
 }
 
@@ -347,7 +324,7 @@ func (w worker) check(err error) {
 		expected = append(expected, holdfast.ErrClosed)
 	}
 	if !w.isRival && !w.isPatientLocked() {
-		expected = append(expected, holdfast.ErrNotHeld, holdfast.ErrReleased, holdfast.ErrUncertain)
+		expected = append(expected, holdfast.ErrUncertain)
 	}
 	if err != nil && !slices.ContainsFunc(expected, func(e error) bool { return errors.Is(err, e) }) {
 		w.Errorf("%s at %v: %v", w.who, time.Since(w.start), err)
@@ -377,23 +354,21 @@ func (w worker) call(ctx context.Context, steps []int) error {
 	w.note("%s calls %s, %s", w.who, step.name, how)
 	// A body can run on another goroutine, and after the call, so each run has its own generator.
 	seed := w.r.Uint64()
-	err := step.run(ctx, w, func(ctx context.Context, use usage, isFunction bool) error {
+	err := step.run(ctx, w, func(ctx context.Context, use usage) error {
 		inner := w
 		inner.r, inner.depth = rand.New(rand.NewPCG(seed, 0)), w.depth+1
-		inner.around = &occupant{who: w.who, use: use, parent: w.around, isFunction: isFunction}
-		w.enter(inner.around)
-		defer w.leave(inner.around)
-		if use.name == "named" { // ByName has no context, so nested work does not derive from its hold
-			inner.around = w.around
-		}
-		return inner.work(ctx, steps[i+1:])
+		o := &occupant{who: w.who, use: use}
+		w.enter(o)
+		defer w.leave(o)
+		return inner.work(ctx, use, steps[i+1:])
 	})
 	w.note("%s returns from %s: %v", w.who, step.name, err)
 	return err
 }
 
-// work pauses before and after a nested call. All work that ignores its context ends within the rest of a lease.
-func (w worker) work(ctx context.Context, steps []int) error {
+// work pauses before a nested call: it ignores its context, or waits for Done and cleans up. All work that ignores its
+// context ends within the rest of a lease.
+func (w worker) work(ctx context.Context, use usage, steps []int) error {
 	pause := func() {
 		switch kind := w.r.IntN(12); {
 		case w.isRival:
@@ -402,6 +377,9 @@ func (w worker) work(ctx context.Context, steps []int) error {
 			time.Sleep(upTo(w.r, 8*time.Second/time.Duration(w.depth*w.depth)))
 		case kind == 1:
 			task.Sleep(upTo(w.r, 12*time.Second/time.Duration(w.depth*w.depth)), ctx.Done())
+		case kind == 2 && use.name != "named" && use.name != "counter": // those have no context of their own
+			<-ctx.Done()
+			time.Sleep(upTo(w.r, time.Second))
 		default:
 			time.Sleep(upTo(w.r, 300*time.Millisecond))
 		}
@@ -415,7 +393,7 @@ func (w worker) work(ctx context.Context, steps []int) error {
 }
 
 // deployBody is the work under a hold.
-type deployBody func(ctx context.Context, use usage, isFunction bool) error
+type deployBody func(ctx context.Context, use usage) error
 
 // deployStep is a way to use a primitive.
 type deployStep struct {
@@ -432,7 +410,7 @@ func lockStep(name string, choose func(w worker) (rlock.Locker, usage)) deploySt
 		opts := oneOf(w.r, nil, nil, []rlock.Option{holdfast.Wait(200 * time.Millisecond)})
 		isFunction, reenters := w.r.IntN(2) == 0, w.r.IntN(3) == 0
 		fn := func(ctx context.Context) error {
-			err := body(ctx, use, isFunction)
+			err := body(ctx, use)
 			if reenters {
 				w.checkAdmitted(lock.Do(context.WithoutCancel(ctx), nothing, holdfast.Wait(time.Second)), "a re-entry")
 			}
@@ -471,14 +449,14 @@ func endlessStep(name string, run func(ctx context.Context, w worker, body deplo
 // deploySteps are in the order of their nesting.
 var deploySteps = []deployStep{
 	endlessStep("election", func(ctx context.Context, w worker, body deployBody) error {
-		return w.p[0].Election("election").Run(ctx, func(ctx context.Context, _ relection.Term) error { return body(ctx, usage{"election", 1}, true) })
+		return w.p[0].Election("election").Run(ctx, func(ctx context.Context, _ relection.Term) error { return body(ctx, usage{"election", 1}) })
 	}),
 	endlessStep("group", func(ctx context.Context, w worker, body deployBody) error {
 		if !strings.HasSuffix(w.who, "0") { // a client can join a group only once
 			return nil
 		}
 		return w.p[0].Group("group").Serve(ctx, []string{"a", "b"}, func(ctx context.Context, s rgroup.Shard) error {
-			err := body(ctx, usage{"shard " + s.Name, 1}, true)
+			err := body(ctx, usage{"shard " + s.Name, 1})
 			<-ctx.Done()
 			return err
 		})
@@ -486,20 +464,20 @@ var deploySteps = []deployStep{
 	endlessStep("job", func(ctx context.Context, w worker, body deployBody) error {
 		return w.p[0].RunJob(ctx, "job", holdfast.Job{
 			Next: func(after time.Time) time.Time { return after.Truncate(time.Second).Add(time.Second) },
-			Func: func(ctx context.Context, _ time.Time) error { return body(ctx, usage{"job", 1}, true) },
+			Func: func(ctx context.Context, _ time.Time) error { return body(ctx, usage{"job", 1}) },
 		})
 	}),
 	lockStep("plain", func(w worker) (rlock.Locker, usage) { return w.p[0].Lock("plain"), usage{"plain", 1} }),
 	{name: "permit", run: func(ctx context.Context, w worker, body deployBody) error {
 		sem, use := w.p[0].ExpirableSemaphore("permit").WithLimit(deployPermits), usage{"permit", deployPermits}
 		if w.r.IntN(2) == 0 {
-			return sem.Do(ctx, func(ctx context.Context) error { return body(ctx, use, true) })
+			return sem.Do(ctx, func(ctx context.Context) error { return body(ctx, use) })
 		}
 		permit, err := sem.Acquire(ctx)
 		if err != nil {
 			return err
 		}
-		w.check(body(permit.Context(), use, false))
+		w.check(body(permit.Context(), use))
 		return permit.Release(context.WithoutCancel(ctx))
 	}},
 	lockStep("quorum", func(w worker) (rlock.Locker, usage) {
@@ -509,7 +487,7 @@ var deploySteps = []deployStep{
 	{name: "Idempotent", run: func(ctx context.Context, w worker, body deployBody) error {
 		name := fmt.Sprint("charge:", time.Since(w.start)/time.Second)
 		return bubble.ErrOf(w.p[0].Idempotent(ctx, name, time.Hour, func(ctx context.Context) ([]byte, error) {
-			if err := body(ctx, usage{name, 1}, true); err != nil {
+			if err := body(ctx, usage{name, 1}); err != nil {
 				return nil, err
 			}
 			w.mu.Lock()
@@ -527,7 +505,7 @@ var deploySteps = []deployStep{
 	{name: "Ensure", run: func(ctx context.Context, w worker, body deployBody) error {
 		load := func(context.Context) (int, bool, error) { return 0, false, nil }
 		return bubble.ErrOf(holdfast.Ensure(ctx, w.p[0], "value", load, func(ctx context.Context) (int, error) {
-			return 1, body(ctx, usage{"value", 1}, true)
+			return 1, body(ctx, usage{"value", 1})
 		}))
 	}},
 	lockStep("multi", func(w worker) (rlock.Locker, usage) {
@@ -544,7 +522,7 @@ var deploySteps = []deployStep{
 		if err := lock(ctx, use.name); err != nil {
 			return err
 		}
-		w.check(body(ctx, use, false))
+		w.check(body(ctx, use))
 		return unlock(context.WithoutCancel(ctx), use.name)
 	}},
 	lockStep("fenced", func(w worker) (rlock.Locker, usage) { return w.p[0].FencedLock("fenced"), usage{"fenced", 1} }),
@@ -553,7 +531,7 @@ var deploySteps = []deployStep{
 		if err := sem.Acquire(ctx, 1); err != nil {
 			return err
 		}
-		w.check(body(ctx, usage{"counter", deployPermits}, false))
+		w.check(body(ctx, usage{"counter", deployPermits}))
 		err := sem.Release(context.WithoutCancel(ctx), 1)
 		w.checkAdmitted(err, "a release")
 		if err != nil {

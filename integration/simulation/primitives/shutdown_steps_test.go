@@ -74,12 +74,6 @@ func (s scene) running(call func() error) <-chan bubble.Result {
 	return s.blocked(func() (*holdfast.Hold, error) { return nil, call() })
 }
 
-// shutdownReleasingIn starts the Shutdown of a client that keeps a hold, and returns d before that hold is released.
-func (s scene) shutdownReleasingIn(c *holdfast.Client, d time.Duration) <-chan bubble.Result {
-	defer time.Sleep(commandTimeout - d)
-	return asyncErr(func() error { return c.Shutdown(s.Ctx) })
-}
-
 func awaitCancel(ctx context.Context) error {
 	<-ctx.Done()
 	return ctx.Err()
@@ -133,15 +127,6 @@ func TestDeploysLeakNoPlainPermit(t *testing.T) {
 	})
 }
 
-func TestShutdownLogsThePlainPermitsThatItLeaves(t *testing.T) {
-	play(t, func(s scene) {
-		c := s.client("app")
-		require.NoError(s, c.Semaphore("pool").WithDefault(3).Acquire(s.Ctx, 2))
-		require.NoError(s, c.Shutdown(s.Ctx))
-		require.Len(s, s.logged("key=pool permits=2"), 1)
-	})
-}
-
 func TestWorkUnderAHoldGoesOnAfterItsFunction(t *testing.T) {
 	inner := map[string]runner{"Do": doOf(func(p process) rlock.Locker { return p[0].Lock("inner") }), "Idempotent": graceful["Idempotent"]}
 	playEach(t, 1, inner, func(s scene, run runner) {
@@ -161,17 +146,6 @@ func TestWorkUnderAHoldGoesOnAfterItsFunction(t *testing.T) {
 func chargeFor(ctx context.Context, d time.Duration) error {
 	task.Sleep(d, ctx.Done())
 	return context.Cause(ctx)
-}
-
-func TestWhatIsNeverReleasedDelaysShutdownByOneCommandTimeout(t *testing.T) {
-	playEach(t, 1, explicitHolds, func(s scene, take func(context.Context, process) (context.Context, error)) {
-		p := s.clients("app")
-		held, start := must(take(s.Ctx, p)), time.Now()
-		s.requireShutDown(p)
-		s.RequireElapsed(start, commandTimeout, 4, "Shutdown returns")
-		require.ErrorIs(s, context.Cause(held), holdfast.ErrReleased)
-		must(take(s.timeout(bubble.Moment), s.clients("next")))
-	})
 }
 
 func TestShutdownWaitsForAFunctionUntilShortlyBeforeItsDeadline(t *testing.T) {
@@ -257,12 +231,15 @@ func TestHoldThatOutlastsItsFunctionGetsItsTime(t *testing.T) {
 func TestFunctionThatBeginsLateInsideAHoldIsCanceled(t *testing.T) {
 	play(t, func(s scene) {
 		c := s.client("app")
-		instance := take(s, s.Ctx, c.Lock("instance")).Context()
+		held := take(s, s.Ctx, c.Lock("instance"))
+		instance := context.WithoutCancel(held.Context())
 		slow := s.running(func() error {
-			return c.Lock("slow").Do(s.Ctx, func(ctx context.Context) error {
+			err := c.Lock("slow").Do(s.Ctx, func(ctx context.Context) error {
 				defer time.Sleep(commitTime)
 				return awaitCancel(ctx)
 			})
+			assert.NoError(s, held.Unlock(s.Ctx))
+			return err
 		})
 		first := s.running(func() error { return c.Lock("n").Do(instance, awaitCancel) })
 		second := s.running(func() error { return c.Lock("n").Do(instance, awaitCancel) })
@@ -341,7 +318,7 @@ func TestFirstMemberDoesNotAdmitAMultiLock(t *testing.T) {
 func TestContextOfEachMemberBelongsToTheFunctionOfAMultiLock(t *testing.T) {
 	playEach(t, 1, map[string]string{"first": "a", "middle": "b", "last": "c"}, func(s scene, name string) {
 		c := s.client("app")
-		around := take(s, s.Ctx, c.Lock("around"))
+		around := take(s, s.Ctx, s.client("other").Lock("around"))
 		result := s.running(func() error {
 			return c.MultiLock(c.Lock("a"), c.Lock("b"), c.Lock("c")).Do(around.Context(), func(ctx context.Context) error {
 				member, _ := holdfast.HoldOf(ctx, name)
@@ -354,7 +331,7 @@ func TestContextOfEachMemberBelongsToTheFunctionOfAMultiLock(t *testing.T) {
 			})
 		})
 		require.ErrorIs(s, c.Shutdown(noDeadline), holdfast.ErrUncertain)
-		require.NotEmpty(s, s.holders("inside"), "the function relies on it")
+		require.NotEmpty(s, s.holders("inside"), "the function hasn't released it")
 		require.ErrorIs(s, (<-result).Err, holdfast.ErrClosed)
 	})
 }
@@ -443,11 +420,15 @@ func TestShutdownWithAContextThatHasEndedReleases(t *testing.T) {
 	})
 }
 
-func TestShutdownWithTheContextOfAHoldReleasesAll(t *testing.T) {
+func TestShutdownWithTheContextOfAHoldOutlastsItsCancellation(t *testing.T) {
 	play(t, func(s scene) {
 		c := s.client("app")
-		take(s, s.Ctx, c.Lock("other"))
-		require.NoError(s, c.Shutdown(take(s, s.Ctx, c.Lock("n")).Context()))
+		h := take(s, s.Ctx, c.Lock("n"))
+		context.AfterFunc(h.Context(), func() {
+			time.Sleep(commitTime)
+			assert.NoError(s, h.Unlock(s.Ctx))
+		})
+		require.NoError(s, c.Shutdown(h.Context()))
 		require.Empty(s, s.keys(""))
 	})
 }
@@ -593,10 +574,12 @@ func TestShutdownNeedsLinearMemoryForTheFunctionsOfOneOwner(t *testing.T) {
 }
 
 func TestErrorOfShutdownIsShort(t *testing.T) {
-	playEach(t, 1, map[string]time.Duration{"its context ends": commandTimeout, "Redis hangs": time.Hour}, func(s scene, timeout time.Duration) {
+	playEach(t, 1, map[string]time.Duration{"its context ends": commandTimeout, "Redis hangs": lease}, func(s scene, timeout time.Duration) {
 		c := s.Connect(holdfast.WithoutReports())
 		for i := range 200 {
-			take(s, s.Ctx, c.Lock(fmt.Sprint(i)), holdfast.Lease(time.Hour))
+			if h := take(s, s.Ctx, c.Lock(fmt.Sprint(i)), holdfast.Lease(time.Hour)); i%2 == 0 {
+				unlockAtCancel(h)
+			}
 		}
 		s.Link(c).Silence()
 		err := c.Shutdown(s.timeout(timeout))

@@ -120,7 +120,7 @@ func TestInterruptedFunctionGetsErrClosed(t *testing.T) {
 func TestHoldOfAFunctionThatIgnoresShutdownIsLeftToExpire(t *testing.T) {
 	playEach(t, 3, runners, func(s scene, run runner) {
 		p := s.clients("app")
-		s.must(p[0].Lock("unrelated").Lock(s.Ctx))
+		unlockAtCancel(s.must(p[0].Lock("unrelated").Lock(s.Ctx)))
 		result := s.blocked(func() (*holdfast.Hold, error) {
 			return nil, run(s.Ctx, p, func(context.Context) error {
 				time.Sleep(3 * commandTimeout)
@@ -135,75 +135,6 @@ func TestHoldOfAFunctionThatIgnoresShutdownIsLeftToExpire(t *testing.T) {
 		require.ErrorIs(s, run(s.timeout(time.Second), s.clients("next"), nothing), context.DeadlineExceeded, "it is still held")
 		require.ErrorIs(s, (<-result).Err, holdfast.ErrClosed)
 	})
-}
-
-// explicitHolds acquire "x" without Do, and return the context of the hold.
-var explicitHolds = map[string]func(ctx context.Context, p process) (context.Context, error){
-	"lock": func(ctx context.Context, p process) (context.Context, error) {
-		return contextOf(p[0].Lock("x").Lock(ctx))
-	},
-	"multi": func(ctx context.Context, p process) (context.Context, error) {
-		return contextOf(p[0].MultiLock(p[0].Lock("x"), p[0].Lock("y")).Lock(ctx))
-	},
-	"quorum": func(ctx context.Context, p process) (context.Context, error) {
-		return contextOf(rlock.Quorum(p[0].Lock("x")).Lock(ctx))
-	},
-	"permit": func(ctx context.Context, p process) (context.Context, error) {
-		return contextOf(p[0].ExpirableSemaphore("x").WithLimit(1).Acquire(ctx))
-	},
-}
-
-func contextOf(held interface{ Context() context.Context }, err error) (context.Context, error) {
-	if err != nil {
-		return nil, err
-	}
-	return held.Context(), nil
-}
-
-func TestHoldInsideOrAroundAFunctionIsReleasedAfterIt(t *testing.T) {
-	t.Parallel()
-	type acquire func(context.Context) context.Context
-	placements := map[string]func(ctx context.Context, do func(context.Context, func(context.Context)) error, x acquire) error{
-		"around": func(ctx context.Context, do func(context.Context, func(context.Context)) error, x acquire) error {
-			return do(x(ctx), func(context.Context) {})
-		},
-		"of its owner": func(ctx context.Context, do func(context.Context, func(context.Context)) error, x acquire) error {
-			ctx = holdfast.WithOwner(ctx)
-			x(ctx)
-			return do(ctx, func(context.Context) {})
-		},
-		"inside": func(ctx context.Context, do func(context.Context, func(context.Context)) error, x acquire) error {
-			return do(ctx, func(ctx context.Context) { x(holdfast.WithOwner(ctx)) })
-		},
-	}
-	for placement, place := range placements {
-		for kind, take := range explicitHolds {
-			for _, function := range []string{"plain", "permit"} {
-				playAs(t, placement+"/"+kind+"/"+function, func(s scene) {
-					p := s.clients("app")
-					var hasReturned atomic.Bool
-					do := func(ctx context.Context, begin func(context.Context)) error {
-						return runners[function](ctx, p, func(ctx context.Context) error {
-							begin(ctx)
-							time.Sleep(commitTime)
-							hasReturned.Store(true)
-							return nil
-						})
-					}
-					result := s.blocked(func() (*holdfast.Hold, error) {
-						return nil, place(s.Ctx, do, func(ctx context.Context) context.Context { return must(take(ctx, p)) })
-					})
-					start := time.Now()
-					shutdown := asyncErr(func() error { return p[0].Shutdown(s.Ctx) })
-					must(take(s.Ctx, s.clients("next")))
-					require.True(s, hasReturned.Load(), "the hold was taken from the function")
-					require.Less(s, time.Since(start), commitTime+commandTimeout+bubble.Moment, "nobody else releases it")
-					require.NoError(s, (<-result).Err)
-					require.NoError(s, (<-shutdown).Err)
-				})
-			}
-		}
-	}
 }
 
 func TestQuorumRunsAFunctionWithoutItsClosedClient(t *testing.T) {
@@ -255,7 +186,7 @@ func TestShutdownDoesNotInterruptAReleaseInsideAFunction(t *testing.T) {
 	})
 }
 
-// Shutdown may release a hold between its grant and the start of its function.
+// Shutdown may begin between the grant of a hold and the start of its function.
 func TestFunctionDoesNotStartAfterShutdownHasBegun(t *testing.T) {
 	multi := doOf(func(p process) rlock.Locker { return p[0].MultiLock(p[0].Lock("n"), p[0].Lock("n:2")) })
 	withOwner := func(ctx context.Context, p process, fn func(context.Context) error) error {

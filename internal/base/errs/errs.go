@@ -102,20 +102,6 @@ func HoldEnded(name string, cause error) error {
 	return &NotHeldError{Name: name, Reason: GivenBack}
 }
 
-// ReleasedByShutdown returns the error of a call on a hold that Shutdown has released.
-func ReleasedByShutdown(name string) error {
-	return &shutdownError{NotHeldError{Name: name, Reason: GivenBack}}
-}
-
-// shutdownError is a NotHeldError whose text names Shutdown.
-type shutdownError struct{ notHeld NotHeldError }
-
-func (e *shutdownError) Error() string {
-	return fmt.Sprintf("%v: %s: Shutdown has released it; let the work finish before you call Shutdown", ErrNotHeld, Quote(e.notHeld.Name))
-}
-
-func (e *shutdownError) Unwrap() error { return &e.notHeld }
-
 // overdueError is a NotHeldError that also matches ErrHeldTooLong.
 type overdueError struct {
 	notHeld NotHeldError

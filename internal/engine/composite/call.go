@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -74,13 +73,8 @@ func (l *Lock) Call(
 	o.Inner = o.Inner || len(clients) > 0
 	c.MemberOpts = o.ForMember()
 	h, err = acquire(c)
-	if errors.Is(err, errs.ErrReleased) && ctx.Err() == nil && slices.ContainsFunc(clients, isClosing) { // Shutdown has released a member
-		err = fmt.Errorf("%w: lock %s", errs.ErrClosed, errs.Quote(l.Name))
-	}
 	return h, c.Opts.Explain(err)
 }
-
-func isClosing(client *core.Services) bool { return task.IsClosed(client.Drain.Closed) }
 
 // DeadlinePassed reports whether the time of the option Wait has elapsed.
 func (c *Call) DeadlinePassed() bool {

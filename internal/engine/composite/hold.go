@@ -16,7 +16,6 @@ import (
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lease"
 	"github.com/holdfast-go/holdfast/internal/engine/owner"
-	"github.com/holdfast-go/holdfast/watchdog"
 )
 
 // Hold is a hold of a multi lock or a quorum. It consists of the members' holds.
@@ -155,9 +154,10 @@ func IsAlive(h hold.Impl) bool { return h.ExpiresAt().After(time.Now()) }
 // allMembersEnded reports whether none of its members is held.
 func (g *Hold) allMembersEnded() bool { return !slices.ContainsFunc(g.Snapshot(), IsAlive) }
 
-// leaseExpired reports whether g has a fixed lease that has expired.
+// leaseExpired reports whether g has a fixed lease that has expired. Its context can't tell, because it may have been canceled earlier.
 func (g *Hold) leaseExpired() bool {
-	return g.FixedLease && errors.As(context.Cause(g.InnerContext()), new(*watchdog.RanOutError))
+	ended, ok := errors.AsType[*errs.NotHeldError](g.EndedError())
+	return ok && ended.Lease > 0
 }
 
 // RemainingMargin returns the longest remaining safety margin among the members whose fixed lease has expired.

@@ -2,10 +2,11 @@
 //
 //  1. Refuse. [State.Stopped] is closed. From then on, an acquisition works only for work that has begun (admit.go).
 //  2. Wait, and cancel nothing: first for the functions that have a grace, and then for the holds that no function covers.
-//  3. Cancel. [State.Canceled] is closed, and the functions are canceled and awaited (function.go). Then it waits for the
-//     holds that outlast the function that has covered them.
-//  4. Release. [State.Closed] is closed, so nothing is granted any more. Each [Registry] releases the holds that no running
-//     function relies on (release.go).
+//  3. Cancel. [State.Canceled] is closed. The functions are canceled (function.go), and so are the contexts of the holds that no
+//     function covers at that moment. Then it waits for all functions, holds and plain permits, while the leases are renewed.
+//  4. Close. [State.Closed] is closed, so nothing is granted any more. It waits for the requests in flight (close.go).
+//
+// No step releases a hold, because only its holder knows when the work under it has ended. What is still held is left to expire.
 //
 // Close closes the three channels at once, and abandons the holds.
 //
@@ -15,9 +16,7 @@
 //     only counted (permits.go).
 //   - A function is one of the user's that holdfast runs under a hold. Those of Ensure, Idempotent and Idempotency have a grace.
 //   - A function covers its own hold, and the holds that were acquired with its context. Canceling it usually ends the work
-//     under them.
-//   - A function relies on the holds that it covers, on the holds around it, and on the holds of its callers' explicit owners.
-//     The work under the last two kinds can go on after the function, so step 2 waits for them.
+//     under them. Step 3 doesn't cancel a hold that outlasts its function, because step 2 has given it no time.
 //   - A request is a command, or a call that may send one, which closing the client would cut off.
 //
 // # Mutex rules

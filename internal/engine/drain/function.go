@@ -132,9 +132,9 @@ func (running functionSet) around(call lease.Origin) *lease.Function {
 	return nil
 }
 
-// uncoveredHolds returns the holds that no running function covers.
-func (s *State) uncoveredHolds() []Hold {
-	holds, running, isOwn := s.holds.list(), s.functions.snapshot(), make(map[uint64]bool)
+// uncoveredHolds returns the holds that none of the functions covers.
+func (s *State) uncoveredHolds(running functionSet) []Hold {
+	holds, isOwn := s.holds.list(), make(map[uint64]bool)
 	for f := range running {
 		for _, id := range f.HoldIDs() {
 			isOwn[id] = true
@@ -143,10 +143,9 @@ func (s *State) uncoveredHolds() []Hold {
 	return slices.DeleteFunc(holds, func(h Hold) bool { return isOwn[h.ID] || running.around(h.Origin) != nil })
 }
 
-// cancelFunctions begins step 3. A function inside another gets the cancellation through its context, unless the user has
+// cancelFunctions cancels the running functions. A function inside another gets the cancellation through its context, unless the user has
 // shielded it with context.WithoutCancel. It is then a step that must finish, for as long as the outer function runs.
 func (s *State) cancelFunctions() {
-	s.cancel()
 	running, coversHold := s.functions.snapshot(), make(map[*lease.Function]bool)
 	if len(running) == 0 {
 		return
@@ -188,35 +187,4 @@ func (fs *functions) shield(f *lease.Function) bool {
 	}
 	fs.shielded[outer] = append(fs.shielded[outer], f)
 	return true
-}
-
-// closeIfNoFunction begins step 4 if no function is running, so that none begins in between. It reports whether that step has begun.
-func (s *State) closeIfNoFunction() bool {
-	s.functions.mu.Lock()
-	defer s.functions.mu.Unlock()
-	if len(s.functions.running) == 0 {
-		s.close()
-	}
-	return task.IsClosed(s.Closed)
-}
-
-// reliance returns a function that reports whether one of the running functions relies on a hold.
-func (running functionSet) reliance() (isReliedOn func(Hold) bool) {
-	holdIDs, ownerIDs, seen := make(map[uint64]bool), make(map[string]bool), make(map[*lease.Context]bool)
-	for f := range running {
-		ownerIDs[f.Origin().OwnerID()] = true
-		for held := range f.Around() {
-			if seen[held] {
-				break
-			}
-			seen[held], ownerIDs[held.Origin().OwnerID()] = true, true
-			for _, id := range held.HoldIDs() {
-				holdIDs[id] = true
-			}
-		}
-	}
-	delete(ownerIDs, "")
-	return func(h Hold) bool {
-		return holdIDs[h.ID] || ownerIDs[h.Origin.OwnerID()] || running.around(h.Origin) != nil
-	}
 }

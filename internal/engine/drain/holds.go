@@ -1,19 +1,39 @@
 package drain
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"sync"
 
 	"github.com/holdfast-go/holdfast/internal/base/task"
+	"github.com/holdfast-go/holdfast/internal/engine/hold"
 	"github.com/holdfast-go/holdfast/internal/engine/lease"
 )
+
+// A Registry has a client's holds of one kind: locks or permits.
+type Registry interface {
+	// ListHolds calls State.HoldBegan for each live hold.
+	ListHolds()
+	// HeldRequests returns how many of its requests only stand for holds that nobody is releasing.
+	HeldRequests() int
+	// Abandon ends all holds locally with ErrClosed, and leaves them to expire in Redis. It blocks at most until ctx ends.
+	Abandon(ctx context.Context)
+}
+
+// A Grant is a registry's state for one hold.
+type Grant interface {
+	// Interrupt cancels the context of the hold with ErrClosed, also if that context is created later. The hold goes on.
+	Interrupt()
+}
 
 // A Hold describes a live hold.
 type Hold struct {
 	ID     uint64 // from hold.NewID
 	Name   string
+	Site   hold.CallSite // of the call that has acquired it
 	Origin lease.Origin
+	Grant  Grant
 }
 
 // holds has the live holds of all registries, from step 1 on. A running client doesn't pay for it.

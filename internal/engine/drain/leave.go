@@ -9,6 +9,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/engine/sched"
 )
 
+// LeaveTimeout is how long a client that closes spends on the queues of the names that it has used.
+const LeaveTimeout = time.Second
+
 // LeaveQueues blocks until the tickets of canceled waiters are removed and all offers are followed up, because other
 // clients rely on both. It gives up when ctx is canceled or at the deadline, and waits only a few round trips for a reply,
 // unless permits could be lost.

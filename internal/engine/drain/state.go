@@ -24,9 +24,8 @@ type State struct {
 	Stopped, Canceled, Closed <-chan struct{}
 
 	cfg                 Config
-	stop, cancel, close func() // each closes its channel once
-
-	cancellation cancellation
+	stop, cancel, close func()    // each closes its channel once
+	cancelOnce          sync.Once // all calls of Run share the beginning of step 3
 
 	requests  atomic.Int64
 	functions functions

@@ -83,6 +83,9 @@ func innermost(ctx context.Context) *Context {
 	return c
 }
 
+// IsInsideHold reports whether ctx derives from the context of a hold or permit, which may have ended.
+func IsInsideHold(ctx context.Context) bool { return innermost(ctx) != nil }
+
 // Around yields the contexts of the holds and permits from which ctx derives, the innermost first. They may have ended.
 func Around(ctx context.Context) iter.Seq[*Context] { return innermost(ctx).outward }
 
@@ -93,9 +96,6 @@ func (c *Context) outward(yield func(*Context) bool) {
 
 // HoldIDs returns those of the holder.
 func (c *Context) HoldIDs() []uint64 { return c.holder.HoldIDs() }
-
-// Origin returns the origin of the call that has acquired the hold.
-func (c *Context) Origin() Origin { return OriginOf(c.parent) }
 
 // Deadline implements context.Context.
 func (c *Context) Deadline() (time.Time, bool) { return c.deadline, c.hasDeadline }

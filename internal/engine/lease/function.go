@@ -62,9 +62,6 @@ func (o Origin) Functions() iter.Seq[*Function] {
 	}
 }
 
-// IsInFunction reports whether the call was made in a function.
-func (o Origin) IsInFunction() bool { return o.function != nil }
-
 // OwnerID returns the ID of the call's explicit owner, or "".
 func (o Origin) OwnerID() string {
 	if o.owner == nil {
@@ -150,6 +147,3 @@ func (f *Function) HoldIDs() (ids []uint64) {
 	}
 	return ids
 }
-
-// Around yields the contexts of the hold of f and of the holds around it, the innermost first.
-func (f *Function) Around() iter.Seq[*Context] { return f.ctx.Load().outward }

@@ -141,6 +141,7 @@ func (c *Call) Finish(ctx context.Context) (hold.Impl, error) {
 	}
 	h := c.entry.newHold(g.tracker.Enter(ctx), g, &c.req)
 	h.SetLimit(hold.NewLimit(c.req.maxHold))
+	c.entry.svc.Drain.InterruptIfLate(ctx, g)
 	c.report(g.tracker)
 	c.grant = nil
 	return h, nil

@@ -185,7 +185,7 @@
 //   - A hold's context ends before its loss is logged, and before the next waiter gets the lock. After a loss,
 //     only Err is certain to report that by then; Done may close a moment later.
 //   - An expired grant blocks local waiters until its safety margin has passed or its holder calls Hold.Unlock.
-//     A loss, a confirmed Detach and Close end the margin early. So does Shutdown, unless a function relies on the grant.
+//     A loss, a confirmed Detach and Close end the margin early.
 //
 // # Mutex rules
 //

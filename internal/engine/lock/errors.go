@@ -143,10 +143,8 @@ func (e *entry) errNoHoldLocked(scope *owner.Scope, mode Mode) error {
 			e.unlockEndedLocked(g)
 		}
 		return e.errLost(g.cause)
-	case scope.Owner != nil && e.table.unlocked.get(ownerKey{e.id, scope.Owner.ID()}):
+	case g != nil && !g.isLive(), scope.Owner != nil && e.table.unlocked.get(ownerKey{e.id, scope.Owner.ID()}):
 		return e.errNotHeld(errs.GivenBack)
-	case g != nil && !g.isLive():
-		return g.releasedError()
 	}
 	return e.errNotHeld(errs.NeverHeld)
 }
@@ -164,18 +162,7 @@ func (g *grant) endedError(now time.Time) error {
 	if isExpiry(g.cause) && !g.lease.isRenewed() {
 		return &errs.NotHeldError{Name: g.entry.name, Reason: errs.Lost, Lease: g.lease.Duration(), Ago: max(now.Sub(g.lease.Deadline()), 0)}
 	}
-	if errors.Is(g.cause, errs.ErrReleased) {
-		return g.releasedError()
-	}
 	return errs.HoldEnded(g.entry.name, g.cause)
-}
-
-// releasedError is endedError for a grant that has been released.
-func (g *grant) releasedError() error {
-	if g.isDrained {
-		return errs.ReleasedByShutdown(g.entry.name)
-	}
-	return g.entry.errNotHeld(errs.GivenBack)
 }
 
 // BadTokenError returns the error for a token key that holds no usable fencing token.

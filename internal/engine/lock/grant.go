@@ -53,7 +53,7 @@ type grant struct {
 	isParent       bool         // another grant has re-entered it
 	hasRead        bool         // it is the root of a read hold that has re-entered
 	releasing      bool         // an Unlock is canceling its context before a handoff; stays set
-	isDrained      bool         // Shutdown releases it instead of its holder
+	isInterrupted  bool         // Shutdown has canceled its context, which may not exist yet
 	parent         *grant       // the nearest hold that it re-entered and that was live when last checked; may be nil
 	lostReentries  []*grant     // those that lapsed while it was live, until they are unlocked; see lapsed_reentry.go
 	chain          counts       // live grants among it and its ancestors, as of chainEpoch

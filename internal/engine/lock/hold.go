@@ -111,7 +111,9 @@ func (h *Hold) InnerContext() context.Context {
 		e.lock()
 		defer e.unlock()
 		g.cancel = h.ctx.End
-		if !g.isLive() {
+		if g.isInterrupted {
+			e.cancelContextLocked(g, errs.ErrClosed)
+		} else if !g.isLive() {
 			e.cancelContextLocked(g, g.cause)
 		}
 	})
@@ -204,7 +206,7 @@ func (e *entry) release(ctx context.Context, g *grant) error {
 func (e *entry) releaseAndUnlock(ctx context.Context, now time.Time, g *grant, canceled bool) error {
 	if g.releasing {
 		defer e.unlock()
-		return g.releasedError()
+		return e.errNotHeld(errs.GivenBack)
 	}
 	if g.isLive() && g.cancel != nil && e.waiterCountLocked() > 0 {
 		// Cancel the context first: a handoff wakes the next holder before the mutex is released.

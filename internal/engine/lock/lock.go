@@ -89,7 +89,7 @@ func (e *entry) submit(req *request, sendAndUnlock func(*entry)) (*grant, *waite
 	if !grantable {
 		e.requestCheckLocked(now)
 	}
-	if e.isClosing() { // since the caller's check; Shutdown may have listed the grants to release
+	if e.isClosing() { // since the caller's check; Close may have ended the grants
 		err = e.wrapError("lock", errs.ErrClosed)
 	}
 	if err == nil && req.isTooLate(now, e.svc.CommandTimeout) { // a later member of a multi lock

@@ -1,14 +1,11 @@
 package lock
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
-	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/engine/drain"
 	"github.com/holdfast-go/holdfast/internal/engine/renewal"
 )
@@ -19,7 +16,18 @@ var (
 )
 
 func (g *grant) forDrain() drain.Hold {
-	return drain.Hold{ID: g.seq, Name: g.entry.name, Origin: g.origin}
+	return drain.Hold{ID: g.seq, Name: g.entry.name, Site: g.callSite, Origin: g.origin, Grant: g}
+}
+
+// Interrupt implements drain.Grant.
+func (g *grant) Interrupt() {
+	e := g.entry
+	e.lock()
+	defer e.unlock()
+	if g.isLive() {
+		g.isInterrupted = true
+		e.cancelContextLocked(g, errs.ErrClosed)
+	}
 }
 
 // ListHolds implements drain.Registry.
@@ -33,55 +41,7 @@ func (t *table) ListHolds() {
 	}
 }
 
-// Release implements drain.Registry. Each entry counts as a request in flight until Redis has confirmed that nothing of this
-// client is left.
-func (t *table) Release(ctx context.Context, isReliedOn func(drain.Hold) bool) []error {
-	entries := t.snapshot()
-	return task.Each(len(entries), drain.Concurrency, func(i int) error {
-		if ctx.Err() != nil {
-			return nil
-		}
-		grants := entries[i].grantsToRelease(isReliedOn)
-		results := task.Each(len(grants), len(grants), func(i int) error { return grants[i].releaseForShutdown(ctx) })
-		return cmp.Or(results...) // the releases share their commands, and so their errors
-	})
-}
-
-// grantsToRelease returns the live grants that aren't relied on, the latest first.
-func (e *entry) grantsToRelease(isReliedOn func(drain.Hold) bool) (grants []*grant) {
-	e.lock()
-	defer e.unlock()
-	keepsMargin := func(g lapsedGrant) bool { return isReliedOn(g.forDrain()) }
-	if (e.sending || e.lapsed != nil) && !slices.ContainsFunc(e.lapsed.grants(), keepsMargin) {
-		e.dropMarginsLocked() // live holds get no margin from Shutdown either
-		e.wakeSenderLocked()
-	}
-	for g := range e.grants.backward() {
-		if !isReliedOn(g.forDrain()) {
-			grants = append(grants, g)
-		}
-	}
-	return grants
-}
-
-// releaseForShutdown releases g, unless it has ended.
-func (g *grant) releaseForShutdown(ctx context.Context) error {
-	e, canceled := g.entry, isCanceled(ctx)
-	e.lock()
-	now := time.Now()
-	e.expireLocked(now)
-	if !g.isLive() {
-		e.unlock()
-		return nil
-	}
-	g.isDrained = g.isDrained || !g.releasing
-	if err := e.releaseAndUnlock(ctx, now, g, canceled); !errors.Is(err, errs.ErrNotHeld) {
-		return err
-	}
-	return nil
-}
-
-// HeldRequests implements drain.Registry.
+// HeldRequests implements drain.Registry. Each entry counts as a request until Redis has confirmed that nothing of this client is left.
 func (t *table) HeldRequests() (n int) {
 	for _, e := range t.snapshot() {
 		if e.isKept() {
@@ -91,11 +51,15 @@ func (t *table) HeldRequests() (n int) {
 	return n
 }
 
-// isKept reports whether the entry has a grant that no call is releasing.
+// isKept reports whether the entry stays although no release or Detach is in flight or due. The key of an expired grant expires
+// with its safety margin, whereas an overdue grant is released then.
 func (e *entry) isKept() bool {
 	e.lock()
 	defer e.unlock()
-	return slices.ContainsFunc(e.grants.list(), func(g *grant) bool { return !g.releasing })
+	if e.grants.len() > 0 {
+		return e.transfer == nil && slices.ContainsFunc(e.grants.list(), func(g *grant) bool { return !g.releasing })
+	}
+	return e.lapsed != nil && !slices.ContainsFunc(e.lapsed.list(), lapsedGrant.isOverdue)
 }
 
 // Abandon implements drain.Registry.

@@ -130,7 +130,7 @@ func awaitEnclosing(ctx context.Context, m composite.Member) {
 }
 
 // newContext creates the context of a quorum's hold. It re-enters all members, and is canceled when no
-// majority is left.
+// majority is left, or when Shutdown has interrupted a member.
 func (r *round) newContext() context.Context {
 	g := r.hold
 	var holds []owner.Hold
@@ -145,16 +145,27 @@ func (r *round) newContext() context.Context {
 	}
 	ctx := lease.NewContext(parent, "Hold", g.Name(), owner.NewScope(holds...), g, r.cause)
 	onEnd := func() {
-		_ = ctx.Err() // calls r.cause, and cancels ctx if there is one
+		if ctx.Err() == nil && slices.ContainsFunc(g.Snapshot(), isInterrupted) { // Err calls r.cause, and cancels ctx if there is one
+			ctx.End(errs.ErrClosed)
+		}
 		r.releaseLate()
 	}
 	g.Mu.Lock()
 	r.onMemberEnd = onEnd
 	g.Mu.Unlock()
 	for _, h := range g.Snapshot() {
+		if isInterrupted(h) { // at once, so that the work doesn't begin
+			ctx.End(errs.ErrClosed)
+		}
 		context.AfterFunc(h.InnerContext(), onEnd)
 	}
 	return ctx
+}
+
+// isInterrupted reports whether Shutdown has canceled the context of a member that is still held. That context can no longer
+// signal the end of the member. After Close, the member has ended, and counts like one that is lost.
+func isInterrupted(member hold.Impl) bool {
+	return errors.Is(context.Cause(member.InnerContext()), errs.ErrClosed) && composite.IsAlive(member)
 }
 
 // cause returns why no majority is held, or nil.

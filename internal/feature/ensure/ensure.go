@@ -84,6 +84,9 @@ func (e *ensurer[T]) await(ctx context.Context) (T, error) {
 			return wait.Outcome{}, err
 		}
 		hasWaited = true
+		if last.state == attemptCallerFailed && errors.Is(last.err, errs.ErrClosed) {
+			e.endWait(last.err) // Shutdown has refused it, unless its creation has begun and has ended the wait
+		}
 		if last.state != attemptNotLocked {
 			return wait.Outcome{Granted: true}, nil
 		}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/assert"
@@ -49,15 +48,6 @@ func Open(tb testing.TB, url string, opts ...holdfast.Option) *holdfast.Client {
 	tb.Cleanup(func() { require.NoError(tb, c.Close()) })
 	return c
 }
-
-// ShutdownAtOnce is Shutdown without its wait for the holds, which with [Options] would take a minute. Its releases still have no
-// deadline. No function may be running.
-func ShutdownAtOnce(ctx context.Context, c *holdfast.Client) error { return c.Shutdown(overdue{ctx}) }
-
-// overdue is a context that has no time left, but doesn't end.
-type overdue struct{ context.Context }
-
-func (overdue) Deadline() (time.Time, bool) { return time.Now(), true }
 
 // NoTimeouts keeps go-redis from failing or repeating a command whose reply is slow.
 func NoTimeouts(o *redis.Options) { o.ReadTimeout, o.WriteTimeout = redistest.Hang, redistest.Hang }
