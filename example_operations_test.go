@@ -92,10 +92,12 @@ func ExampleWaits() {
 	defer worker.Close()
 	defer api.Close()
 	ctx := context.Background()
-	if _, err := worker.Lock("order").Lock(ctx); err != nil {
+	hold, err := worker.Lock("order").Lock(ctx)
+	if err != nil {
 		panic(err)
 	}
-	go api.Lock("order").Lock(ctx) //nolint:errcheck // it waits until the client is closed
+	defer hold.Unlock(ctx)
+	go api.Lock("order").Do(ctx, func(context.Context) error { return nil }) //nolint:errcheck // only its wait matters
 
 	for range time.Tick(100 * time.Millisecond) {
 		all, err := api.Waits(ctx)

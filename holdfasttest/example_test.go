@@ -37,10 +37,12 @@ func ExampleServer_Client() {
 		server := holdfasttest.NewServer(t)
 		ours, theirs := server.Client(), server.Client()
 
-		if _, err := theirs.Lock("invoice:42").Lock(t.Context()); err != nil {
+		hold, err := theirs.Lock("invoice:42").Lock(t.Context())
+		if err != nil {
 			t.Fatal(err)
 		}
-		err := Invoice(t.Context(), ours, "42")
+		defer hold.Unlock(t.Context())
+		err = Invoice(t.Context(), ours, "42")
 		fmt.Println("taken:", errors.Is(err, holdfast.ErrNotAcquired))
 	})
 	// Output: taken: true

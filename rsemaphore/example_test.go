@@ -57,9 +57,9 @@ func ExampleOption() {
 
 	s := client.Semaphore("rsemaphore-example:options")
 	_, _ = s.TrySetPermits(ctx, 1)
-	fmt.Println(s.TryAcquire(ctx, 1, rsemaphore.Wait(time.Minute)))
+	fmt.Println(s.TryAcquire(ctx, 1, rsemaphore.Wait(time.Minute)), s.Release(ctx, 1))
 	// Output:
-	// <nil>
+	// <nil> <nil>
 }
 
 // The permits of a process that dies become free when their leases expire.
