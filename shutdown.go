@@ -14,7 +14,7 @@ import (
 // Shutdown lets the work that has begun finish, and closes the client. It releases nothing: only its holder releases a hold. It
 // blocks for four steps:
 //
-//  1. Waiters and new acquisitions get [ErrClosed], except inside a hold, or for an explicit owner that holds something.
+//  1. Waiters and new acquisitions get [ErrClosed], except most calls inside a hold, or of an explicit owner that holds something.
 //  2. It waits up to 10 s for [Ensure], [Client.Idempotent] and holdfasthttp.Idempotency, and one command timeout for the holds of
 //     Lock and Acquire. That takes at most half of the time that ctx has left.
 //  3. It cancels the contexts of holds and functions with the cause ErrClosed. It renews the leases and waits for the releases

@@ -44,6 +44,8 @@ func (e *Expirable) releaseIDs(ctx context.Context, all bool, texts []string) (i
 	if err != nil || len(ids) == 0 {
 		return 0, errs.Join(err, e.obj.ValidateOpen(ctx, opRelease))
 	}
+	e.svc.Drain.BeginRequest() // Shutdown waits until the permits have ended here too
+	defer e.svc.Drain.EndRequest()
 	finish := e.markReleasing(ctx, ids...)
 	n, err := e.releaseDetachable(ctx, all, ids)
 	if n < 0 {

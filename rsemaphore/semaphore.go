@@ -194,6 +194,8 @@ func (s *Semaphore) release(ctx context.Context, n int64, ifExists bool) (bool, 
 		return false, err
 	}
 	s.svc.Permits.Count(s.obj.RedisKey(), -n)
+	s.svc.Drain.BeginRequest() // Shutdown waits until they are counted as released
+	defer s.svc.Drain.EndRequest()
 	defer s.svc.Drain.ReleasedPermits(s.obj.RedisKey(), n)
 	existed, err := s.mutateAdd(ctx, opRelease, n, s.releaseOp(n, ifExists))
 	if existed || errors.Is(err, errs.ErrUncertain) || errors.Is(err, errs.ErrUnavailable) {

@@ -112,7 +112,7 @@ type namedCall struct {
 	call func(context.Context)
 }
 
-// Shutdown returns soon after its context is done, and lists what it could not release.
+// Shutdown returns soon after its context is done, and reports the releases that got no reply.
 func TestLimitsOfShutdown(t *testing.T) {
 	t.Parallel()
 	l := newLink(t)
@@ -125,8 +125,9 @@ func TestLimitsOfShutdown(t *testing.T) {
 	for how, c := range clients(t, l) {
 		name := "shutdown-" + how
 		for i := range 3 {
-			_, err := c.Lock(fmt.Sprint(name, i)).Lock(t.Context())
+			h, err := c.Lock(fmt.Sprint(name, i)).Lock(t.Context())
 			require.NoError(t, err)
+			context.AfterFunc(h.Context(), func() { _ = h.Unlock(h.Context()) }) // Shutdown reports the failure
 		}
 		trials = append(trials, trial{how, c, name})
 	}
@@ -143,7 +144,7 @@ func TestLimitsOfShutdown(t *testing.T) {
 				t.Errorf("%s: Shutdown with 2 s returned after %.1f s: %v", tr.how, took.Seconds(), err)
 			}
 			if err == nil {
-				t.Errorf("%s: Shutdown reports that it released everything", tr.how)
+				t.Errorf("%s: Shutdown reports that everything was released", tr.how)
 			}
 		})
 	}

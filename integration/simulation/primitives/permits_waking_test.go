@@ -146,7 +146,7 @@ func TestShutdownRemovesTheTicketOfAnAskInFlight(t *testing.T) {
 	eachPermitKind(t, permittest.WithPermits, func(s scene, k permittest.Kind) {
 		k.Full(s, s.Connect(), name, 1)
 		p, c := s.ConnectVia()
-		k.Full(s, c, "warm", 1) // the client learns the server's time
+		require.NoError(s, k.Full(s, c, "warm", 1).Release(s.Ctx)) // the client learns the server's time
 		p.Add(faultproxy.Rule{Match: anyScript, Times: 1, Do: faultproxy.Delay(2 * settle)})
 		done := blocked(s.Ctx, s, k.New(c, name, 1).Wait)
 		require.EqualValues(s, 1, bubble.Val(s, s.Admin.ZCard(s.Ctx, sched.QueueKey(name))))

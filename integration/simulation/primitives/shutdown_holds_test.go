@@ -183,6 +183,17 @@ func TestLastStepAwaitsAReleaseOrDetachInFlight(t *testing.T) {
 	}
 }
 
+func TestLastStepAwaitsAReleaseByID(t *testing.T) {
+	play(t, func(s scene) {
+		proxy, c := s.ConnectVia(holdfast.WithoutReports())
+		id := must(onePermit(c).Acquire(s.Ctx)).ID()
+		shutdown := asyncErr(func() error { return c.Shutdown(noDeadline) })
+		time.Sleep(2*commandTimeout - bubble.Moment)
+		proxy.Add(faultproxy.Rule{Match: anyScript, Times: 1, Do: faultproxy.Delay(time.Second / 2)})
+		require.NoError(s, errors.Join(onePermit(c).Release(s.Ctx, id), (<-shutdown).Err))
+	})
+}
+
 func TestWhatIsNeverReleasedIsLeftToExpire(t *testing.T) {
 	playEach(t, 3, holdTakers, func(s scene, take holdTaker) {
 		p := s.clients("app")
@@ -219,13 +230,13 @@ func TestCooldownOfAtLeastDelaysNoShutdown(t *testing.T) {
 	})
 }
 
-func TestExpiredLeaseKeepsItsMarginAndDelaysNoShutdown(t *testing.T) {
+func TestExpiredLeaseKeepsItsMargin(t *testing.T) {
 	play(t, func(s scene) {
 		c := s.client("old")
-		h := s.must(c.Lock("n").TryLock(s.Ctx, holdfast.Lease(10*time.Minute)))
-		<-h.Context().Done()
-		require.NoError(s, c.Shutdown(s.timeout(bubble.Moment)))
-		require.Len(s, s.holders("n"), 1)
+		<-s.must(c.Lock("n").TryLock(s.Ctx, holdfast.Lease(time.Minute))).Context().Done()
+		start := time.Now()
+		require.NoError(s, c.Shutdown(noDeadline))
+		s.RequireElapsed(start, time.Minute/100, 3, "Shutdown returns")
 	})
 }
 
@@ -254,6 +265,47 @@ func TestHoldThatOnlyItsOwnerAdmitsLateIsCanceled(t *testing.T) {
 		shielded := must(holdTakers[kind](context.WithoutCancel(first.Context()), p))
 		require.NoError(s, chargeFor(shielded.context(), commitTime), "the holder cleans up under it")
 		require.NoError(s, errors.Join(shielded.release(owner), first.Unlock(owner), (<-shutdown).Err))
+	})
+}
+
+func TestLateHoldInsideAHoldOfAnotherClientIsCanceled(t *testing.T) {
+	play(t, func(s scene) {
+		c := s.client("app")
+		owner := holdfast.WithOwner(take(s, s.Ctx, s.client("other").Lock("foreign")).Context())
+		first := take(s, owner, c.Lock("first"))
+		shutdown := asyncErr(func() error { return c.Shutdown(noDeadline) })
+		<-first.Context().Done()
+		late := take(s, owner, c.Lock("late"))
+		require.ErrorIs(s, context.Cause(late.Context()), holdfast.ErrClosed)
+		require.NoError(s, errors.Join(late.Unlock(owner), first.Unlock(owner), (<-shutdown).Err))
+	})
+}
+
+// Close then follows the cancellation at once.
+func TestBareMajorityEndsIfShutdownSkipsItsWaits(t *testing.T) {
+	playOn(t, 3, func(s scene) {
+		p := s.clients("app")
+		s.must(s.clients("other")[2].Lock("x").Lock(s.Ctx))
+		done := take(s, s.Ctx, quorumOf(p)).Context().Done()
+		ctx, cancel := context.WithCancel(noDeadline)
+		time.AfterFunc(time.Second, cancel)
+		require.ErrorIs(s, p[0].Shutdown(ctx), holdfast.ErrUncertain)
+		time.Sleep(bubble.Moment)
+		require.True(s, task.IsClosed(done))
+	})
+}
+
+// A member that was extended alone outlasts the hold. The cause of the hold's context can't show the expiry.
+func TestExpiredMultiLockReleasesItsMembersAfterItsContextWasCanceled(t *testing.T) {
+	play(t, func(s scene) {
+		c := s.client("app")
+		multi := c.MultiLock(c.Lock("x"), c.Lock("y"))
+		ctx, cancel := context.WithCancel(s.Ctx)
+		member, _ := holdfast.HoldOf(take(s, ctx, multi, holdfast.Lease(time.Second)).Context(), "y")
+		require.NoError(s, member.Extend(s.Ctx, time.Hour))
+		cancel()
+		time.Sleep(2 * time.Second)
+		s.unlock(s.must(multi.TryLock(s.Ctx)))
 	})
 }
 

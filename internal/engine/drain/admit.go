@@ -29,17 +29,15 @@ func (s *State) Refuses(ctx context.Context, c Call) bool {
 	case task.IsClosed(s.Closed), c.NeedsGrace && !lease.HasGrace(ctx):
 		return true
 	}
-	return !s.isInsideHold(ctx, c)
-}
-
-func (s *State) isInsideHold(ctx context.Context, c Call) bool {
 	s.listHolds()
 	isEarlier := func(id uint64) bool { return c.FirstHoldID == 0 || id < c.FirstHoldID }
-	if s.holds.hasOwner(lease.OriginOf(ctx).OwnerID(), isEarlier) {
-		return true
-	}
+	return !s.holds.hasOwner(lease.OriginOf(ctx).OwnerID(), isEarlier) && !s.isInsideHold(ctx, isEarlier)
+}
+
+// isInsideHold reports whether ctx derives from a live hold of this client whose ID counts.
+func (s *State) isInsideHold(ctx context.Context, counts func(id uint64) bool) bool {
 	for held := range lease.Around(ctx) {
-		if slices.ContainsFunc(held.HoldIDs(), func(id uint64) bool { return isEarlier(id) && s.holds.has(id) }) {
+		if slices.ContainsFunc(held.HoldIDs(), func(id uint64) bool { return counts(id) && s.holds.has(id) }) {
 			return true
 		}
 	}

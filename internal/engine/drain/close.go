@@ -96,7 +96,7 @@ func (s *State) describeRest(ctx context.Context, left []Hold, isIdle bool) erro
 	case s.IsTransportClosed():
 		text = "the go-redis client was closed before Shutdown, so the holds are left to expire"
 	default:
-		text = "a request has no reply yet; what it holds is left to expire"
+		text = "a request has no reply yet, or the safety margin of a lost hold lasts; what it holds is left to expire"
 	}
 	if ctx.Err() != nil {
 		return fmt.Errorf("%w: %s: %w", errs.ErrUncertain, text, script.ReleaseContextError(ctx))

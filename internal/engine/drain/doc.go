@@ -16,7 +16,7 @@
 //     only counted (permits.go).
 //   - A function is one of the user's that holdfast runs under a hold. Those of Ensure, Idempotent and Idempotency have a grace.
 //   - A function covers its own hold, and the holds that were acquired with its context. Canceling it usually ends the work
-//     under them. Step 3 doesn't cancel a hold that outlasts its function, because step 2 has given it no time.
+//     under them. If such a hold outlasts the cancellation, step 3 only awaits it, because step 2 has given it no time.
 //   - A request is a command, or a call that may send one, which closing the client would cut off.
 //
 // # Mutex rules

@@ -63,9 +63,9 @@ func (s *State) cancelWork() {
 }
 
 // InterruptIfLate cancels the context of a new hold if step 3 has begun, and only its explicit owner has admitted it. A hold inside
-// another inherits the cancellation instead, unless the user has shielded it to clean up. ctx is that of the acquisition.
+// another of this client inherits the cancellation instead, unless the user has shielded it to clean up. ctx is that of the acquisition.
 func (s *State) InterruptIfLate(ctx context.Context, g Grant) {
-	if task.IsClosed(s.Canceled) && !lease.IsInsideHold(ctx) {
+	if task.IsClosed(s.Canceled) && !s.isInsideHold(ctx, func(uint64) bool { return true }) {
 		g.Interrupt()
 	}
 }

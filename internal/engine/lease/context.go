@@ -83,9 +83,6 @@ func innermost(ctx context.Context) *Context {
 	return c
 }
 
-// IsInsideHold reports whether ctx derives from the context of a hold or permit, which may have ended.
-func IsInsideHold(ctx context.Context) bool { return innermost(ctx) != nil }
-
 // Around yields the contexts of the holds and permits from which ctx derives, the innermost first. They may have ended.
 func Around(ctx context.Context) iter.Seq[*Context] { return innermost(ctx).outward }
 

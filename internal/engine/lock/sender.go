@@ -35,6 +35,10 @@ func (e *entry) runSender(c *command) {
 		if c != nil {
 			e.roundTrip(c, false)
 		}
+		closing := e.svc.Drain.Closed
+		if e.isClosing() { // the next decision knows that
+			closing = nil
+		}
 		e.lock()
 		var wakeAt time.Time
 		c, wakeAt = e.nextCommandLocked(time.Now())
@@ -44,7 +48,7 @@ func (e *entry) runSender(c *command) {
 		}
 		wake := e.active.wake
 		e.unlock()
-		if c == nil && !e.waitForWork(wake, wakeAt) {
+		if c == nil && !e.waitForWork(wake, closing, wakeAt) {
 			e.lock()
 			e.sending = false
 			e.unlock()
@@ -53,12 +57,13 @@ func (e *entry) runSender(c *command) {
 	}
 }
 
-// waitForWork blocks until the sender is woken, or wakeAt. It returns false if the client is closed.
-func (e *entry) waitForWork(wake <-chan struct{}, wakeAt time.Time) bool {
+// waitForWork blocks until the sender is woken, the client begins to close, or wakeAt. It returns false if the client is closed.
+func (e *entry) waitForWork(wake, closing <-chan struct{}, wakeAt time.Time) bool {
 	select {
 	case <-e.svc.Tasks.Done():
 		return false
 	case <-wake:
+	case <-closing: // a closing client skips the second removal of its tickets
 	case <-time.After(time.Until(wakeAt)):
 	}
 	return true

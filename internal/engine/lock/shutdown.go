@@ -51,15 +51,12 @@ func (t *table) HeldRequests() (n int) {
 	return n
 }
 
-// isKept reports whether the entry stays although no release or Detach is in flight or due. The key of an expired grant expires
-// with its safety margin, whereas an overdue grant is released then.
+// isKept reports whether the entry has a grant that no call is releasing or detaching. A lapsed grant isn't kept, so Shutdown awaits
+// its safety margin, and the release that may follow.
 func (e *entry) isKept() bool {
 	e.lock()
 	defer e.unlock()
-	if e.grants.len() > 0 {
-		return e.transfer == nil && slices.ContainsFunc(e.grants.list(), func(g *grant) bool { return !g.releasing })
-	}
-	return e.lapsed != nil && !slices.ContainsFunc(e.lapsed.list(), lapsedGrant.isOverdue)
+	return e.transfer == nil && slices.ContainsFunc(e.grants.list(), func(g *grant) bool { return !g.releasing })
 }
 
 // Abandon implements drain.Registry.

@@ -145,7 +145,8 @@ func (r *round) newContext() context.Context {
 	}
 	ctx := lease.NewContext(parent, "Hold", g.Name(), owner.NewScope(holds...), g, r.cause)
 	onEnd := func() {
-		if ctx.Err() == nil && slices.ContainsFunc(g.Snapshot(), isInterrupted) { // Err calls r.cause, and cancels ctx if there is one
+		wasInterrupted := slices.ContainsFunc(g.Snapshot(), isInterrupted) // first, or a member could end between the two checks
+		if ctx.Err() == nil && wasInterrupted {                            // Err calls r.cause, and cancels ctx if there is one
 			ctx.End(errs.ErrClosed)
 		}
 		r.releaseLate()
