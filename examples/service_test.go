@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net/http"
 	"os"
 	"os/exec"
@@ -17,6 +18,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
@@ -25,8 +27,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
-// Three processes of the example service take deposits and orders. Each is stopped with SIGTERM once it has begun a
-// charge, and then replaced.
+// Three processes of the example service take deposits, also from callers that hang up, and orders. The first two charges hang, and
+// take all permits. Each process is then stopped with SIGTERM once it has begun a charge, and replaced. The last processes are stopped
+// while another charge hangs.
 func TestServiceFinishesItsWorkInDeploys(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
@@ -49,6 +52,8 @@ func TestServiceFinishesItsWorkInDeploys(t *testing.T) {
 	for i := range pods {
 		pods[i] = startPod(t, bin, server.URL(), &deposits)
 	}
+	require.NoError(t, db.RPush(t.Context(), "shop:orders", "hung1", "hung2", "busy").Err())
+	redistest.Eventually(t, func() bool { return queued() == 0 }, "the hung charges end")
 	orders := 0
 	for i, old := range pods {
 		before := strings.Count(old.log(t), "INFO charging")
@@ -63,6 +68,9 @@ func TestServiceFinishesItsWorkInDeploys(t *testing.T) {
 		pods[i] = startPod(t, bin, server.URL(), &deposits)
 	}
 	redistest.Eventually(t, func() bool { return queued() == 0 }, "all orders are acknowledged")
+	require.NoError(t, db.RPush(t.Context(), "shop:orders", "hung3").Err())
+	redistest.Eventually(t, func() bool { return db.HExists(t.Context(), "shop:charges", "hung3").Val() }, "a charge hangs")
+	require.NoError(t, db.Del(t.Context(), "shop:orders").Err()) // or the remaining processes might repeat it
 	for _, p := range pods {
 		p.stop(t, client)
 	}
@@ -72,13 +80,18 @@ func TestServiceFinishesItsWorkInDeploys(t *testing.T) {
 	}
 	balance, err := db.HGet(t.Context(), "shop:balances", "ann").Int()
 	require.NoError(t, err)
-	require.GreaterOrEqual(t, balance, len(deposits.replies), "a deposit was lost")
+	commits, err := db.HGet(t.Context(), "shop:commits", "ann").Int()
+	require.NoError(t, err)
+	require.Equal(t, commits, balance, "a deposit was lost")
+	require.Greater(t, commits, len(deposits.replies), "no caller has hung up during a write")
+	t.Logf("%d deposits, %d of them without a reply; %d orders", commits, commits-len(deposits.replies), orders)
 	charges, err := db.HGetAll(t.Context(), "shop:charges").Result()
 	require.NoError(t, err)
-	require.Len(t, charges, orders)
-	for order, n := range charges {
-		require.Equal(t, "1", n, "charges of order %s", order)
+	want := map[string]string{"busy": "1", "hung1": "2", "hung2": "2", "hung3": "1"} // a charge that times out is repeated
+	for order := range orders {
+		want[fmt.Sprint(order+1)] = "1"
 	}
+	require.Equal(t, want, charges)
 	permits, err := client.ExpirableSemaphore("provider").Acquired(t.Context())
 	require.NoError(t, err)
 	require.Zero(t, permits, "leaked permits")
@@ -99,7 +112,7 @@ func (d *deposits) record(balance string) {
 	d.replies[balance]++
 }
 
-// pod is a process of the service, with a caller that keeps sending it deposits.
+// pod is a process of the service, with two callers that keep sending it deposits. One of them hangs up at random moments.
 type pod struct {
 	cmd       *exec.Cmd
 	logPath   string
@@ -126,38 +139,47 @@ func startPod(t *testing.T, bin, url string, d *deposits) *pod {
 	redistest.Eventually(t, func() bool { return listening.MatchString(p.log(t)) }, "the service listens")
 	found := listening.FindStringSubmatch(p.log(t))
 	p.clientID = found[2]
-	p.caller.Go(func() error { return p.sendDeposits(ctx, found[1], d) })
+	p.caller.Go(func() error { return p.sendDeposits(ctx, found[1], d, func() time.Duration { return redistest.Hang }) })
+	p.caller.Go(func() error {
+		return p.sendDeposits(ctx, found[1], d, func() time.Duration { return rand.N(500 * time.Millisecond) })
+	})
 	return p
 }
 
-// sendDeposits sends one deposit after the other, until a request to the stopped process fails.
-func (p *pod) sendDeposits(ctx context.Context, address string, d *deposits) error {
-	for {
-		request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+address+"/accounts/ann/deposits?amount=1", nil)
-		if err != nil {
+// sendDeposits sends one deposit after the other, until a request to the stopped process fails. It hangs up after its patience.
+func (p *pod) sendDeposits(ctx context.Context, address string, d *deposits, patience func() time.Duration) error {
+	for ctx.Err() == nil {
+		status, body, err := post(ctx, "http://"+address+"/accounts/ann/deposits?amount=1", patience())
+		switch {
+		case errors.Is(err, context.DeadlineExceeded):
+		case err != nil && p.isStopped.Load():
+			return nil
+		case err != nil:
 			return err
-		}
-		request.Close = true
-		response, err := http.DefaultClient.Do(request)
-		if err != nil {
-			if p.isStopped.Load() {
-				return nil
-			}
-			return err
-		}
-		body, err := io.ReadAll(response.Body)
-		if err := errors.Join(err, response.Body.Close()); err != nil {
-			return err
-		}
-		switch response.StatusCode {
-		case http.StatusOK:
-			d.record(string(body))
+		case status == http.StatusOK:
+			d.record(body)
 			p.accepted.Add(1)
-		case http.StatusLocked: // the machine has stalled
-		default:
-			return fmt.Errorf("deposit: %s: %s", response.Status, body)
+		case status != http.StatusLocked: // that means that the machine has stalled
+			return fmt.Errorf("deposit: %d: %s", status, body)
 		}
 	}
+	return ctx.Err()
+}
+
+func post(ctx context.Context, url string, timeout time.Duration) (status int, body string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, nil)
+	if err != nil {
+		return 0, "", err
+	}
+	request.Close = true
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return 0, "", err
+	}
+	text, err := io.ReadAll(response.Body)
+	return response.StatusCode, string(text), errors.Join(err, response.Body.Close())
 }
 
 // stop sends SIGTERM, and checks that the process exits without an error and leaves no lock behind.

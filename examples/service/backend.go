@@ -5,19 +5,24 @@ import (
 	"crypto/rand"
 	"errors"
 	"log/slog"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/examples/internal/stage"
 )
 
-// backend simulates a database, a queue and a payment provider in Redis.
+// backend simulates a database, a queue and a payment provider in Redis. Like real ones, they finish a call whose caller has left.
 type backend struct {
-	db     redis.UniversalClient
-	prefix string
+	db      redis.UniversalClient
+	prefix  string
+	commits errgroup.Group // the writes that the database has received
 }
+
+var errTooManyRequests = errors.New("the provider has replied with 429 Too Many Requests, Retry-After: 1")
 
 type receipt struct {
 	Charge string `json:"charge"`
@@ -31,7 +36,7 @@ func openBackend(url, prefix string) (*backend, error) {
 	return &backend{db: db, prefix: prefix}, nil
 }
 
-func (b *backend) close() error { return b.db.Close() }
+func (b *backend) close() error { return errors.Join(b.commits.Wait(), b.db.Close()) }
 
 // balance is slow, so that deposits without a lock would overwrite each other.
 func (b *backend) balance(ctx context.Context, account string) (int64, error) {
@@ -42,8 +47,29 @@ func (b *backend) balance(ctx context.Context, account string) (int64, error) {
 	return balance, stage.Work(ctx, 20*time.Millisecond)
 }
 
+// setBalance commits 30 ms after it was sent, even if ctx ends meanwhile. The database counts its commits.
 func (b *backend) setBalance(ctx context.Context, account string, balance int64) error {
-	return b.db.HSet(ctx, b.prefix+"balances", account, balance).Err()
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	reply := make(chan error, 1)
+	b.commits.Go(func() error {
+		time.Sleep(30 * time.Millisecond)
+		ctx := context.WithoutCancel(ctx)
+		_, err := b.db.TxPipelined(ctx, func(tx redis.Pipeliner) error {
+			tx.HSet(ctx, b.prefix+"balances", account, balance)
+			tx.HIncrBy(ctx, b.prefix+"commits", account, 1)
+			return nil
+		})
+		reply <- err
+		return err
+	})
+	select {
+	case err := <-reply:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // receive blocks until the queue has an order. The order stays in the queue, at its end, until it is acknowledged.
@@ -64,12 +90,24 @@ func (b *backend) acknowledge(ctx context.Context, order string) error {
 	return b.db.LRem(ctx, b.prefix+"orders", 1, order).Err()
 }
 
-// charge takes the money at once, and replies later. So a charge that is interrupted has still happened.
+// charge takes the money at once, and replies later. So a charge that is interrupted has still happened. The first call for an
+// order that begins with "busy" is refused, and for one that begins with "hung" it gets no reply.
 func (b *backend) charge(ctx context.Context, order string) (receipt, error) {
+	calls, err := b.db.HIncrBy(ctx, b.prefix+"calls", order, 1).Result()
+	if err != nil {
+		return receipt{}, err
+	}
+	if calls == 1 && strings.HasPrefix(order, "busy") {
+		return receipt{}, errTooManyRequests
+	}
 	if err := b.db.HIncrBy(ctx, b.prefix+"charges", order, 1).Err(); err != nil {
 		return receipt{}, err
 	}
 	slog.Info("charging", "order", order)
+	if calls == 1 && strings.HasPrefix(order, "hung") {
+		<-ctx.Done()
+		return receipt{}, ctx.Err()
+	}
 	if err := stage.Work(ctx, 300*time.Millisecond); err != nil {
 		return receipt{}, err
 	}

@@ -6,6 +6,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -57,8 +58,8 @@ func run(ctx context.Context, address, url, prefix string) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { // the work can take 13 s to end, so the sum fits into Kubernetes' 30 s
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 15*time.Second)
+	defer func() { // the work takes up to 15 s and a few commands to end, so the sum fits into Kubernetes' 30 s
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 		defer cancel()
 		err = errors.Join(err, client.Shutdown(ctx))
 	}()
@@ -78,19 +79,20 @@ func run(ctx context.Context, address, url, prefix string) (err error) {
 	s := &service{client: client, backend: backend}
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /accounts/{account}/deposits", s.deposit)
-	server := &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second}
+	server := &http.Server{Handler: mux, ReadTimeout: 3 * time.Second, IdleTimeout: time.Minute}
 
 	parts, ctx := errgroup.WithContext(ctx)
 	parts.Go(func() error { return except(server.Serve(listener), http.ErrServerClosed) })
 	parts.Go(func() error {
 		<-ctx.Done()
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 15*time.Second) // longer than any request
 		defer cancel()
 		return server.Shutdown(ctx)
 	})
 	parts.Go(func() error { s.consume(ctx); return nil })
 	parts.Go(func() error {
-		return except(schedule.Run(ctx, client, "report", "@every 1s", backend.report), context.Canceled)
+		err := schedule.Run(ctx, client, "report", "@every 1s", backend.report, schedule.AtMost(10*time.Second))
+		return except(err, context.Canceled)
 	})
 	return parts.Wait()
 }
@@ -108,7 +110,8 @@ type service struct {
 	backend *backend
 }
 
-// deposit adds to a balance under the account's lock, and replies with the new balance.
+// deposit adds to a balance under the account's lock, and replies with the new balance. It takes at most 13 s: 3 s to read
+// the request, 7 s to wait and to read the balance, and 3 s to write.
 func (s *service) deposit(w http.ResponseWriter, r *http.Request) {
 	account := r.PathValue("account")
 	amount, err := strconv.ParseInt(r.FormValue("amount"), 10, 32)
@@ -116,11 +119,16 @@ func (s *service) deposit(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "amount must be a positive integer", http.StatusBadRequest)
 		return
 	}
-	balance, err := holdfast.DoValue(r.Context(), s.client.Lock("account:"+account), func(ctx context.Context) (int64, error) {
+	ctx, cancel := context.WithTimeout(r.Context(), 7*time.Second)
+	defer cancel()
+	balance, err := holdfast.DoValue(ctx, s.client.Lock("account:"+account), func(ctx context.Context) (int64, error) {
 		balance, err := s.backend.balance(ctx, account)
-		if err != nil {
+		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return 0, err
 		}
+		// A canceled write would still commit, after the lock's release. So the write outlasts a caller that hangs up.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
+		defer cancel()
 		balance += amount
 		return balance, s.backend.setBalance(ctx, account, balance)
 	}, holdfast.Wait(5*time.Second))
@@ -150,15 +158,19 @@ func (s *service) consume(ctx context.Context) {
 	}
 }
 
-// handle charges an order once, however often it is delivered, and acknowledges it. If ctx is canceled during the
-// charge, Idempotent gives the charge another 10 s.
+// handle charges an order and acknowledges it. Once a charge has succeeded, a further delivery gets its receipt.
 func (s *service) handle(ctx context.Context, order string) error {
 	// The permit goes around Idempotent. Inside, a lost permit would turn a finished charge into an error, so nothing
 	// would be stored, and the redelivery would charge again.
 	provider := s.client.ExpirableSemaphore("provider").WithLimit(2)
 	result, err := holdfast.DoValue(ctx, provider, func(ctx context.Context) (holdfast.Result, error) {
 		return s.client.Idempotent(ctx, "charge:"+order, 24*time.Hour, func(ctx context.Context) ([]byte, error) {
-			// A crash here repeats the charge, so also give your provider the order as its idempotency key.
+			// Canceling wouldn't undo the charge, so it outlasts a signal and a lost lock. The timeout frees the permit if it hangs.
+			// Idempotent has checked ctx.
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 15*time.Second)
+			defer cancel()
+			// Any error repeats the charge, as do a crash and an empty restart of Redis. So your provider needs the order as its
+			// idempotency key.
 			receipt, err := s.backend.charge(ctx, order)
 			if err != nil {
 				return nil, err
