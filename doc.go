@@ -29,6 +29,9 @@
 // If the lease can't be renewed, the context is canceled before anyone else can acquire the lock. If Redis itself loses
 // the lock, for example in a failover, the context is canceled within a third of the lease that [WithLease] sets.
 //
+// Canceling a write doesn't undo it, so it can commit after the release. Before a step that can't be undone, check ctx.Err, and
+// give that step context.WithTimeout(context.WithoutCancel(ctx), d), with d well below the lease.
+//
 // # Errors
 //
 // All primitives return the errors of this package, such as [ErrNotAcquired], [ErrLost] and [ErrUnavailable]. Test for

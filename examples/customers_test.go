@@ -33,7 +33,8 @@ func handle(ctx context.Context, client *holdfast.Client, r *request) error {
 			return err
 		}
 		err = client.FencedLock("order:"+r.order).Do(ctx, r.callModel, holdfast.Wait(maxWait))
-		return errors.Join(err, grant.Settle(ctx, rquota.Cost("tokens", r.used)), llm.Pause(ctx, r.retryAfter))
+		// Pause first, or the refund admits a waiter after a 429.
+		return errors.Join(err, llm.Pause(context.WithoutCancel(ctx), r.retryAfter), grant.Settle(ctx, rquota.Cost("tokens", r.used)))
 	}, holdfast.Wait(maxWait))
 }
 

@@ -15,7 +15,7 @@ import (
 
 // imports lists the packages that a snippet in the documentation may use without importing them.
 var imports = []string{
-	"context", "database/sql", "errors", "fmt", "log", "log/slog", "os", "strings", "time",
+	"cmp", "context", "database/sql", "errors", "fmt", "log", "log/slog", "os", "strings", "sync", "time",
 	"github.com/go-co-op/gocron/v2", "github.com/robfig/cron/v3", "golang.org/x/sync/errgroup",
 	"github.com/holdfast-go/holdfast", "github.com/holdfast-go/holdfast/fence", "github.com/holdfast-go/holdfast/relection", "github.com/holdfast-go/holdfast/rlock", "github.com/holdfast-go/holdfast/schedule",
 	"github.com/holdfast-go/holdfast/holdfastotel", "github.com/redis/go-redis/v9",
@@ -46,13 +46,30 @@ var (
 	db      *sql.DB
 	ErrBusy error
 
-	id, tenant      string
-	estimate        int64
+	id, tenant, part string
+	estimate, amount int64
 	t               *testing.T
 	feeds           []string
 	store           interface{ Get(context.Context, string) (Token, bool, error) }
 	refreshAndStore func(context.Context, string) (Token, error)
-	follow          func(context.Context, string, int64) error
+	follow          func(context.Context, string, func(context.Context, string) error) error
+	send, importPart func(context.Context, string) error
+	limitOf         func(string) (int64, context.Context)
+	enqueueParts    func(string, int)
+	buildReport     func(context.Context, time.Time) (string, error)
+	charge          func(context.Context, Order) ([]byte, error)
+	getCached       func(context.Context) (int64, bool, error)
+	readAndCache    func(context.Context) (int64, error)
+
+	bank interface {
+		Balance(context.Context, string) (int64, error)
+		SetBalance(context.Context, string, int64) error
+	}
+	prices interface {
+		DeleteCached(context.Context, string) error
+		Set(context.Context, string, int64) error
+	}
+
 	migrate         func(context.Context) error
 	serve, consume  func(context.Context) error
 	mux             http.ServeMux
@@ -64,7 +81,7 @@ var (
 
 func inTx(context.Context, *sql.DB, func(*sql.Tx) (Receipt, error)) (r Receipt, err error) { return }
 
-func callAPI(context.Context) (used int64, retryAfter time.Duration) { return }
+func callAPI(context.Context) (used int64, retryAfter time.Duration, err error) { return }
 
 func ship(context.Context, any) error   { return nil }
 func report(context.Context) error      { return nil }

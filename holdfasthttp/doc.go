@@ -3,7 +3,8 @@
 //   - [RateLimit] limits the requests per key. It sends the header fields of draft-ietf-httpapi-ratelimit-headers.
 //   - [Idempotency] runs a request once and replays its response, as draft-ietf-httpapi-idempotency-key-header describes.
 //
-// Put authentication outermost, then RateLimit, then Idempotency.
+// Put CORS outermost, then authentication, then RateLimit, then Idempotency. A preflight has no credentials, so outside
+// CORS, RateLimit counts all preflights under the empty key, and its refusals block every account's browser.
 //
 // The body of a refusal is a JSON problem details object (RFC 9457). It never contains text from the request or from a
 // Redis error. Keys reach Redis only as digests. The log has an Idempotency-Key in clear if its request's outcome is

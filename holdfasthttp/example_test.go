@@ -92,7 +92,13 @@ func ExampleIdempotencyConfig() {
 			return
 		}
 		defer hold.Unlock(r.Context())
-		if err := charge(hold.Context()); err != nil {
+		if hold.Context().Err() != nil {
+			http.Error(w, "try again later", http.StatusLocked)
+			return
+		}
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(hold.Context()), 15*time.Second) // canceling wouldn't undo the charge
+		defer cancel()
+		if err := charge(ctx); err != nil {
 			http.Error(w, "the outcome is unknown", http.StatusInternalServerError)
 			return
 		}

@@ -45,7 +45,8 @@ func (g *Group) memberKey() memberKey { return memberKey{g.obj.Svc, g.Name()} }
 
 // Serve makes this client a member of the group, and blocks until ctx is canceled and all calls of fn have returned.
 // For each shard that the member gets, it calls fn on a new goroutine. The context of fn is canceled when the shard
-// must move, when its lock is lost, and with ctx.
+// must move, when its lock is lost, and with ctx. The cause of a move is ErrReleased. Every deploy moves shards, so run a
+// step with an effect in Client.Idempotent, as the [guide] shows.
 //
 // If fn returns nil before that, it is called again after 250 ms. If it fails or panics, the shard is retried after a
 // random backoff, whose upper bound doubles from 1 s to 30 s. The other shards keep running. Only the log shows the
@@ -60,6 +61,8 @@ func (g *Group) memberKey() memberKey { return memberKey{g.obj.Svc, g.Name()} }
 //   - ErrInvalid if fn is nil, a name is invalid, or this client is already a member.
 //   - ErrDenied if Redis rejects the member from the start.
 //   - ErrClosed, or the context's error.
+//
+// [guide]: https://github.com/holdfast-go/holdfast/blob/main/docs/guide/jobs.md#one-process-does-the-work
 func (g *Group) Serve(ctx context.Context, shards []string, fn func(ctx context.Context, s Shard) error) error {
 	return g.join(ctx, "serve in group", shards, fn, retryShard)
 }

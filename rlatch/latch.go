@@ -99,8 +99,8 @@ func (l *Latch) TrySetCount(ctx context.Context, n int64) (bool, error) {
 }
 
 // CountDown decrements the count, and wakes all waiters when it reaches zero. On an open latch it does
-// nothing. It is one command, which takes effect once however often it is retried. CountDown sends it
-// even if ctx is already done.
+// nothing. It sends one command, even if ctx is already done. The client's own retries of that command count once, but
+// each call counts. So if a queue can deliver a task twice, count down inside Client.Idempotent.
 //
 // Errors:
 //   - ErrUncertain: no reply arrived in time, or ctx was canceled first. The command is retried in the

@@ -1,6 +1,8 @@
 // Package rquota limits usage per customer, and calls to external APIs, across all processes.
 //
-//	api := client.Quota("llm", rquota.Rate("requests", 60, time.Minute), rquota.Rate("tokens", 40_000, time.Minute))
+//	api := client.Quota("llm", // for 60 requests and 60,000 tokens a minute; each rate leaves room for its burst
+//		rquota.Rate("requests", 59, time.Minute).Burst(1),
+//		rquota.Rate("tokens", 40_000, time.Minute).Burst(20_000))
 //	grant, err := api.Acquire(ctx, rquota.Cost("tokens", estimate)) // blocks; "requests" costs 1
 //	err = grant.Settle(ctx, rquota.Cost("tokens", used))            // refunds or charges the difference
 //

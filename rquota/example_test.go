@@ -17,7 +17,9 @@ func ExampleQuota() {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 
-	api := client.Quota("llm", rquota.Rate("requests", 60, time.Minute), rquota.Rate("tokens", 40_000, time.Minute))
+	api := client.Quota("llm", // for 60 requests and 60,000 tokens a minute; each rate leaves room for its burst
+		rquota.Rate("requests", 59, time.Minute).Burst(1),
+		rquota.Rate("tokens", 40_000, time.Minute).Burst(20_000))
 	_, err := api.Acquire(ctx, rquota.Cost("tokens", 1500))
 	fmt.Println(err)
 

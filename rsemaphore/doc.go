@@ -31,7 +31,7 @@
 //
 // # Retries
 //
-// A request takes effect at most once, however often it is retried. After ten minutes without a reply its outcome can't
+// A request takes effect at most once, however often the client retries it. After ten minutes without a reply its outcome can't
 // be determined, and the client logs that permits may have leaked.
 //
 // One call can acquire up to 10,000 permits of an Expirable. The call gets all of the permits or none, but while it

@@ -18,7 +18,7 @@ if [[ ! $rounds =~ ^[1-9][0-9]*$ ]]; then
 fi
 if [ -z "${PKGS:-}" ]; then
   PKGS=$(GOWORK="$PWD/go.work" go list work | grep -vE '/holdfast/(integration|test/bench)' | tr '\n' ' ')
-  PKGS+=$(echo ./integration/{failovers,simulation/{primitives,bubble,link,server}})
+  PKGS+=$(echo ./integration/{failovers,simulation/{primitives,recipes,bubble,link,server}})
 fi
 export PKGS
 scripts/test.sh --setup -race "$@"

@@ -9,7 +9,7 @@
 #   scripts/test.sh --setup [flags]   only install what is missing
 #
 #   PKGS                    packages to test (all but ./integration/... and ./test/bench/...;
-#                           of the simulation, its primitives and fixed histories)
+#                           of the simulation, its primitives, recipes and fixed histories)
 #   P                       test binaries at a time (five for two processors, or three with -race:
 #                           most tests wait more than they compute)
 #   TIMEOUT                 limit for one package (20m)
@@ -168,7 +168,7 @@ P=${P:-$(((cpus * per_two_cpus + 1) / 2))}
 echo "$(go version), $cpus processors, -p $P"
 "$HOLDFAST_REDIS_SERVER" --version
 
-in_fake_time=(./integration/simulation/{primitives,bubble,link,server})
+in_fake_time=(./integration/simulation/{primitives,recipes,bubble,link,server})
 if has_race_detector; then
   echo "build and test with the race detector"
 else

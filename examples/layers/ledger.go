@@ -1,11 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
 	"fmt"
 	"net/http"
+	"time"
 
 	_ "modernc.org/sqlite"
 
@@ -42,11 +44,13 @@ func openLedger(path string, balance int64, ids ...string) (*ledger, error) {
 
 // inTransaction commits if work returns nil. ctx doesn't interrupt the commit, whose outcome would then be unknown.
 func (l *ledger) inTransaction(ctx context.Context, work func(*sql.Tx) error) error {
-	tx, err := l.db.BeginTx(context.WithoutCancel(ctx), nil)
+	shielded, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+	defer cancel()
+	tx, err := l.db.BeginTx(shielded, nil)
 	if err != nil {
 		return err
 	}
-	if err := work(tx); err != nil {
+	if err := cmp.Or(work(tx), ctx.Err()); err != nil {
 		return errors.Join(err, tx.Rollback())
 	}
 	if err := tx.Commit(); err != nil {

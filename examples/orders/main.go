@@ -91,6 +91,8 @@ func (s *shop) sell(ctx context.Context, who string, customer int) error {
 	if err := stage.Work(ctx, 50*time.Millisecond); err != nil { // the payment
 		return err // ctx is the hold's, so this also happens if the lock is lost
 	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second) // canceling wouldn't undo the write
+	defer cancel()
 	if err := s.DB.Set(ctx, s.stock(), left-1, 0).Err(); err != nil {
 		return err
 	}

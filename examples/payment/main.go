@@ -97,6 +97,8 @@ func (t *till) book(ctx context.Context, c callback) (receipt string, err error)
 		return "", err
 	}
 	receipt = c.Key + " booked by " + t.who
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second) // canceling wouldn't undo the write
+	defer cancel()
 	// Write both keys or neither, in case this pod dies here. A later retry then finds a consistent state.
 	_, err = t.DB.TxPipelined(ctx, func(tx redis.Pipeliner) error {
 		tx.IncrBy(ctx, t.Prefix+"balance", c.Amount)

@@ -101,7 +101,7 @@ func (p *pod) askModel(ctx context.Context) (string, error) {
 		if err != nil {
 			return "", err // the cost is unknown, so the estimate stays charged
 		}
-		err = errors.Join(model.Pause(ctx, a.retryAfter), grant.Settle(ctx, rquota.Cost("tokens", a.tokens)))
+		err = errors.Join(model.Pause(context.WithoutCancel(ctx), a.retryAfter), grant.Settle(ctx, rquota.Cost("tokens", a.tokens)))
 		if err != nil || a.retryAfter == 0 {
 			return a.text, err
 		}

@@ -111,6 +111,11 @@ func (p *pod) takeFromStock(ctx context.Context, item string) (order int64, err 
 	if sold == itemsInStock {
 		return 0, errSoldOut
 	}
+	if err := ctx.Err(); err != nil {
+		return 0, err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second) // canceling wouldn't undo the write
+	defer cancel()
 	return sold + 1, p.DB.HSet(ctx, p.Prefix+"db:sold", item, sold+1).Err()
 }
 
