@@ -2,7 +2,7 @@
 // and Valkey. It uses the same keys and channels as Redisson, so Go and Java services can share their locks.
 //
 //	err := client.Lock("order:42").Do(ctx, func(ctx context.Context) error {
-//		return ship(ctx, order)
+//		return report(ctx)
 //	}, holdfast.Wait(5*time.Second))
 //
 // Do blocks until it has the lock, the time set by [Wait] has elapsed, or ctx is done. If it gets the lock, it calls

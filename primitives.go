@@ -15,7 +15,7 @@ import (
 // The lock is compatible with Redisson's RLock.
 //
 //	err := client.Lock("order:42").Do(ctx, func(ctx context.Context) error {
-//		return ship(ctx, order) // ctx is canceled if the lock is lost
+//		return report(ctx) // ctx is canceled if the lock is lost
 //	}, holdfast.Wait(5*time.Second)) // ErrNotAcquired if it is still busy then
 //
 // This is the usual lock. Use [Client.FencedLock] if a write by a holder that has lost the lock would do harm, and

@@ -22,7 +22,7 @@ type backend struct {
 	commits errgroup.Group // the writes that the database has received
 }
 
-var errTooManyRequests = errors.New("the provider has replied with 429 Too Many Requests, Retry-After: 1")
+var errTooManyRequests = errors.New("the provider has replied with 429 Too Many Requests")
 
 type receipt struct {
 	Charge string `json:"charge"`

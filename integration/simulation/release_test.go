@@ -59,7 +59,7 @@ func TestUnlockOfAMultiLockWithItsOwnContextEndsWithTheRequest(t *testing.T) {
 		defer p.links[0].Speak(time.Millisecond)
 		time.AfterFunc(200*time.Millisecond, cancel)
 		start := time.Now()
-		assert.Error(t, h.Unlock(h.Context()))
+		assert.ErrorIs(t, h.Unlock(h.Context()), holdfast.ErrUncertain)
 		assert.Equal(t, 200*time.Millisecond, time.Since(start))
 	})
 }
@@ -81,7 +81,7 @@ func TestShutdownReturnsWhenItsContextEnds(t *testing.T) {
 		p := r.pod(0, 0, 0)
 		h, err := p.clients[0].Lock("a").Lock(t.Context())
 		require.NoError(t, err)
-		context.AfterFunc(h.Context(), func() { assert.ErrorIs(t, h.Unlock(h.Context()), holdfast.ErrUncertain) })
+		context.AfterFunc(h.Context(), func() { assert.Error(t, h.Unlock(h.Context())) }) // uncertain, or closed
 		p.links[0].Silence()
 		defer p.links[0].Speak(time.Millisecond)
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)

@@ -8,6 +8,6 @@
 // trial allows a fault only in a disturbance that this sentence names. A trap is a tempting form of a recipe (traps_test.go). It must
 // break the promise, which shows that the trial can find the fault.
 //
-// To change a recipe, change its page and its function in pages_test.go alike. A seed fixes the planned times, but not the order of
+// To change a recipe, change its page and its function in pages_test.go alike. A seed fixes the disturbances, but not the order of
 // goroutines, so replay a failure with -count. The flag -seeds sets the number of histories for each disturbance.
 package recipes

@@ -60,12 +60,12 @@ func (t *trial) send(ctx context.Context, r request) error {
 			t.troubles--
 		}
 	})
-	if isTroubled && t.disturbance == serviceRefuses {
+	if isTroubled && t.disturbance != serviceHangs {
 		return errors.Join(compute(ctx, r.takes), errRefused)
 	}
 	t.locked(func() {
 		if isTroubled {
-			t.hasHung[r.subject], r.takes = true, hangTime
+			t.hungAt[r.subject], r.takes = time.Now(), hangTime
 		}
 		if r.begin != nil {
 			r.begin()
@@ -108,7 +108,7 @@ func (b *bank) Balance(ctx context.Context, id string) (balance int64, err error
 
 func (b *bank) SetBalance(ctx context.Context, id string, balance int64) error {
 	return b.send(ctx, request{subject: id, takes: commitTime, begin: func() {
-		if caller := ctx.Value(callerKey{}).(context.Context); caller.Err() != nil {
+		if callerOf(ctx).ctx.Err() != nil {
 			b.violateLocked(unwantedWrite, id, "its retry deposits again")
 		}
 	}, end: func() {
@@ -212,11 +212,15 @@ type servedCall struct {
 }
 
 func (a *meteredAPI) call(ctx context.Context, tokens int64) (used int64, wait time.Duration, err error) {
+	if a.disturbance == callersLeave && a.isOneIn(15) {
+		a.locked(func() { a.troubles = 1 })
+	}
 	err = a.send(ctx, request{takes: 1500 * time.Millisecond, begin: func() { a.countLocked(tokens) }})
 	switch {
 	case errors.Is(err, errRefused) && ctx.Err() == nil:
-		if !podOf(ctx).isAbrupt.Load() { // or its client is closed, and can't tell the others
-			a.locked(func() { a.refusedAt = time.Now() })
+		a.locked(func() { a.refusedAt = time.Now() })
+		if a.disturbance == callersLeave { // at the worst moment
+			callerOf(ctx).leave()
 		}
 		return 0, retryAfter, nil
 	case err != nil:

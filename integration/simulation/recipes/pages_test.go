@@ -65,7 +65,7 @@ func runUnderChangingLimit(ctx context.Context, client *holdfast.Client, tenant 
 }
 
 func awaitImport(ctx context.Context, client *holdfast.Client, id string, enqueueParts func(id string, n int)) error {
-	done := client.Latch("import:" + id)
+	done := client.Latch("import:" + id) // each attempt needs a new id
 	if _, err := done.TrySetCount(ctx, 3); err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func awaitImport(ctx context.Context, client *holdfast.Client, id string, enqueu
 
 func importAndCountDown(ctx context.Context, client *holdfast.Client, id, part string, importPart namedStep) (err error) {
 	_, err = client.Idempotent(ctx, "import:"+id+":"+part, 24*time.Hour, func(ctx context.Context) ([]byte, error) {
-		if err := importPart(ctx, part); err != nil {
+		if err := cmp.Or(importPart(ctx, part), ctx.Err()); err != nil {
 			return nil, err
 		}
 		if err := client.Latch("import:" + id).CountDown(ctx); !errors.Is(err, holdfast.ErrUncertain) {

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 	_ "time/tzdata" // for the job
 
 	"github.com/stretchr/testify/assert"
@@ -38,11 +39,11 @@ type recipe struct {
 var recipes = map[string]recipe{
 	"deposit": {
 		"locks.md", deposits(deposit), []fault{lostUpdate, unwantedWrite},
-		"The first example loses no update, unless its write times out.",
+		"The first example loses no update, unless its write times out or outlasts the lock, as in an empty restart.",
 	},
 	"job queue": {
 		"semaphores.md", queuedJobs(runQueuedJob), []fault{overlap},
-		"A tenant's jobs then overlap only if a call times out.",
+		"A tenant's jobs then overlap only if a call fails or outlasts its permit, as in an empty restart.",
 	},
 	"changing limit": {"semaphores.md", changingLimits(runUnderChangingLimit), []fault{overlap, lostPlace}, ""},
 	"latch": {
@@ -51,27 +52,27 @@ var recipes = map[string]recipe{
 	},
 	"metered API": {
 		"limits.md", meteredCalls(callMeteredAPI), []fault{overLimit, earlyRetry},
-		"If your estimates aren't too low, only an empty restart of Redis exceeds the API's limits.",
+		"Low estimates, or lost charges as in an empty restart, can exceed the API's limits.",
 	},
 	"job": {
 		"jobs.md", nightlyReports(runNightly), []fault{repeatedEffect},
-		"A crash or a call that times out repeats a run, and an empty restart of Redis can repeat or skip it.",
+		"A crash or a call that fails repeats a run, and an empty restart of Redis can repeat or skip it.",
 	},
 	"group": {
 		"jobs.md", feedWorkers(serveFeeds), []fault{repeatedEffect, overlap},
-		"A step then repeats or overlaps only after a crash, an empty restart of Redis, or a call that times out.",
+		"A step then repeats or overlaps only after a crash, an empty restart of Redis, or a call that fails.",
 	},
 	"token": {
 		"patterns.md", tokenUsers, []fault{repeatedEffect},
-		"A rotated token is then lost only in a crash, an empty restart of Redis, or a call that times out.",
+		"A rotated token is then lost only in a crash, an empty restart of Redis, or a call that fails.",
 	},
 	"cache": {
 		"patterns.md", cachedPrices(changePrice), []fault{staleEntry},
-		"An old value then stays only if a write times out.",
+		"An old value then stays only if a write times out or outlasts the lock, as in an empty restart.",
 	},
 	"consumer": {
 		"patterns.md", charges(chargeOnce), []fault{repeatedEffect},
-		"A crash, an empty restart of Redis, or any error repeats the charge, as when it times out.",
+		"A crash, an empty restart of Redis, or a call that fails in any way repeats the charge.",
 	},
 	"Idempotency": {
 		"patterns.md", orderRequests, []fault{repeatedEffect},
@@ -89,14 +90,15 @@ func (r recipe) allows(d disturbance, v violation) bool {
 	case d == crash, d == emptyRestart:
 		return strings.Contains(strings.ToLower(r.except), string(d))
 	}
-	return d == serviceHangs && v.afterHang && strings.Contains(r.except, "times out")
+	return d == serviceHangs && v.afterHang && (strings.Contains(r.except, "times out") || strings.Contains(r.except, "call that fails"))
 }
 
 // brokenPromises plays one history, and returns the violations that the recipe's page doesn't admit.
 func (r recipe) brokenPromises(t *testing.T, d disturbance, seed uint64) (broken []violation) {
 	t.Helper()
 	bubble.Play(t, func(s *bubble.Scene) {
-		history := &trial{Scene: s, disturbance: d, random: rand.New(rand.NewPCG(seed, 0)), hasHung: make(map[string]bool)}
+		history := &trial{Scene: s, disturbance: d, hungAt: make(map[string]time.Time)}
+		history.plan, history.random = rand.New(rand.NewPCG(seed, 0)), rand.New(rand.NewPCG(seed, 1))
 		history.play(r.workload(history))
 		broken = slices.DeleteFunc(history.violations, func(v violation) bool { return r.allows(d, v) })
 	})
@@ -135,6 +137,7 @@ func TestTrapsBreakThosePromises(t *testing.T) {
 		{"changing limit", changingLimits(runWithShortWaits), serviceRefuses, lostPlace},
 		{"latch", imports(countDownAtEachDelivery), rollingDeploy, earlyOpening},
 		{"metered API", meteredCalls(settleBeforeThePause), serviceRefuses, earlyRetry},
+		{"metered API", meteredCalls(settleBeforeThePause), callersLeave, earlyRetry},
 		{"metered API", meteredCalls(settleBeforeThePause), callersLeave, overLimit},
 		{"job", nightlyReports(runNightlyUnshielded), rollingDeploy, repeatedEffect},
 		{"group", feedWorkers(serveFeedsWithTheShardsContext), rollingDeploy, repeatedEffect},

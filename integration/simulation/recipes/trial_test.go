@@ -49,14 +49,15 @@ type workload struct {
 type trial struct {
 	*bubble.Scene
 	disturbance disturbance
+	plan        *rand.Rand // for the disturbances alone, so that the order of goroutines can't move them
 	pods        [3]*pod
 	isCalm      atomic.Bool    // the disturbances have ended
 	running     sync.WaitGroup // all goroutines of processes and fakes
 
 	mu         sync.Mutex // also guards the state of the fakes
 	random     *rand.Rand
-	troubles   int             // how many of the next calls to a fake hang or are refused
-	hasHung    map[string]bool // by subject
+	troubles   int                  // how many of the next calls to a fake hang or are refused
+	hungAt     map[string]time.Time // the latest call that has hung, by subject
 	violations []violation
 }
 
@@ -66,7 +67,7 @@ func (t *trial) play(w workload) {
 		t.pods[i] = t.startPod(w)
 	}
 	for i := range strikes {
-		time.Sleep(t.upTo(2 * w.length / strikes))
+		time.Sleep(time.Duration(t.plan.Int64N(int64(2 * w.length / strikes))))
 		t.strike(w, i%len(t.pods))
 	}
 	t.isCalm.Store(true)
@@ -97,7 +98,7 @@ func (t *trial) strike(w workload, i int) {
 			t.Link(p.client).Refuse(true)
 			t.Link(p.client).Cut(false)
 		}
-		time.Sleep(t.upTo(time.Second))
+		time.Sleep(time.Duration(t.plan.Int64N(int64(time.Second))))
 		t.Servers[0].Run([]string{"FLUSHALL"})
 		t.Servers[0].Restart()
 		for _, p := range t.pods {
@@ -149,7 +150,7 @@ func (t *trial) startPod(w workload) *pod {
 // stop ends the process in a deploy. Most processes follow the production guide. Others only call Shutdown, with all their time.
 func (p *pod) stop() {
 	limit := shutdownTime
-	if p.trial.isOneIn(3) {
+	if p.trial.plan.IntN(3) == 0 {
 		p.isAbrupt.Store(true)
 		limit += workTime
 	} else {
@@ -181,8 +182,15 @@ type callers struct {
 	patience time.Duration // after which a caller leaves, at most
 }
 
-// callerKey is the key of the context that a caller has passed to a recipe.
+// caller is the context that was passed to a recipe, which may have shielded its calls from it.
+type caller struct {
+	ctx   context.Context
+	leave context.CancelFunc
+}
+
 type callerKey struct{}
+
+func callerOf(ctx context.Context) caller { return ctx.Value(callerKey{}).(caller) }
 
 // repeat starts callers. They ignore errors, as a server does that replies with them; the fakes judge the results.
 func (p *pod) repeat(c callers, call step) {
@@ -198,7 +206,7 @@ func (p *pod) repeat(c callers, call step) {
 				defer cancel()
 			}
 		}
-		_ = call(context.WithValue(ctx, callerKey{}, ctx)) // see above
+		_ = call(context.WithValue(ctx, callerKey{}, caller{ctx, cancel})) // see above
 	}
 	for range c.count {
 		p.work.Go(func() {
@@ -234,5 +242,9 @@ type violation struct {
 
 func (t *trial) violateLocked(f fault, subject, format string, args ...any) {
 	text := fmt.Sprintf("%s: %s: %s: %s", time.Now().Format(time.StampMilli), f, subject, fmt.Sprintf(format, args...))
-	t.violations = append(t.violations, violation{f, t.hasHung[subject], text})
+	hungAt, afterHang := t.hungAt[subject]
+	if f == lostUpdate || f == overlap { // only while that call lasts; a repetition or a stale entry shows later
+		afterHang = afterHang && time.Since(hungAt) < hangTime+time.Second
+	}
+	t.violations = append(t.violations, violation{f, afterHang, text})
 }

@@ -83,7 +83,7 @@ func queuedJobs(recipe func(context.Context, *holdfast.Client, string, Order, or
 		carrier := newProvider(t)
 		q, orders := t.filledQueue("order", 16, 2*time.Second)
 		ship := func(ctx context.Context, o Order) error {
-			return carrier.call(ctx, "acme", o.ID, 1500*time.Millisecond)
+			return carrier.call(ctx, "acme", o.ID, t.upTo(6*time.Second))
 		}
 		requeue := func(_ context.Context, o Order) error {
 			if !carrier.hasDone(o.ID) { // or the duplicates would multiply
