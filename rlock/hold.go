@@ -76,7 +76,7 @@ func (h *Hold) ExpiresAt() time.Time { return h.state().ExpiresAt() }
 
 // Unlock releases this hold and no other, and waits for Redis to confirm it. It sends the release
 // even if ctx is already done. In that case it waits for 100 ms or four round trips, whichever is
-// longer. Most re-entries end without waiting; see the package documentation.
+// longer, unless only Client.Shutdown has canceled ctx. Most re-entries end without waiting; see the package documentation.
 //
 // An unconfirmed release is retried only until the client is closed. The lock then expires with
 // its lease, so call Client.Shutdown before the process exits.

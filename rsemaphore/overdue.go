@@ -30,6 +30,7 @@ func (g *grant) setLimit(limit hold.Limit) {
 
 // endOverdue ends a permit whose limit has passed, and releases it one safety margin later.
 func (g *grant) endOverdue() {
+	g.svc.Drain.CountOverdue(1)
 	g.svc.Drain.BeginRequest() // Shutdown waits for the release
 	ended := g.end(g.limit.Exceeded(g.lease.Name, g.callSite))
 	release := func() {
@@ -37,17 +38,22 @@ func (g *grant) endOverdue() {
 		g.releaseAfterMargin()
 	}
 	if !ended || !g.svc.Tasks.Go(release) {
+		g.svc.Drain.CountOverdue(-1)
 		g.svc.Drain.EndRequest()
 	}
 }
 
 // releaseAfterMargin releases an overdue permit after the safety margin, unless the client is closed first.
 func (g *grant) releaseAfterMargin() {
+	isDue := false
 	select {
 	case <-time.After(lease.Margin(min(g.lease.Duration(), g.svc.Lease))):
+		isDue = true
 	case <-g.svc.Tasks.Done():
-		return
 	case <-g.limit.released:
+	}
+	g.svc.Drain.CountOverdue(-1)
+	if !isDue {
 		return
 	}
 	if err := g.sem.releaseExisting(context.Background(), []id{g.id}); err != nil && !errors.Is(err, errs.ErrClosed) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/internal/base/task"
+	"github.com/holdfast-go/holdfast/internal/engine/lease"
 	"github.com/holdfast-go/holdfast/internal/engine/numbered"
 )
 
@@ -98,6 +99,11 @@ func (e *Expirable) releaseExisting(ctx context.Context, ids []id) error {
 func (e *Expirable) releaseDetachable(ctx context.Context, all bool, ids []id) (int, error) {
 	var n int
 	e.svc.Drain.BeginRequest() // Shutdown waits for it
+	if lease.IsInterrupted(ctx) {
+		var stop context.CancelFunc
+		ctx, stop = lease.IgnoreHoldEnd(ctx)
+		defer stop()
+	}
 	waitCtx, stop := e.svc.Runner.WithGrace(ctx)
 	defer stop()
 	err, finished := task.RunDetachable(e.svc.Tasks, waitCtx.Done(), func() (err error) {

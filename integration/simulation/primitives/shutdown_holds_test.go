@@ -252,6 +252,44 @@ func TestOverdueHoldIsReleasedAfterItsMargin(t *testing.T) {
 	})
 }
 
+func TestShutdownAwaitsALongMarginOfAnOverdueHold(t *testing.T) {
+	playEach(t, 1, map[string]string{"plain": "plain", "permit": "permit"}, func(s scene, kind string) {
+		c := s.client("app", holdfast.WithLease(10*time.Minute))
+		must(holdTakers[kind](s.Ctx, process{c}, holdfast.AtMost(time.Second)))
+		require.NoError(s, c.Shutdown(s.timeout(deployTimeout)))
+		must(holdTakers[kind](s.timeout(bubble.Moment), s.clients("next")))
+	})
+}
+
+// In a burst, a reply takes longer than a call with a canceled context would wait.
+func TestReleaseWithTheCanceledContextWaitsForItsReply(t *testing.T) {
+	releases := map[string]func(scene, *holdfast.Client) func(context.Context) error{
+		"by ID": func(s scene, c *holdfast.Client) func(context.Context) error {
+			id := must(onePermit(c).Acquire(s.Ctx)).ID()
+			return func(ctx context.Context) error { return onePermit(c).Release(ctx, id) }
+		},
+		"plain permit": func(s scene, c *holdfast.Client) func(context.Context) error {
+			sem := c.Semaphore("pool").WithDefault(1)
+			require.NoError(s, sem.Acquire(s.Ctx, 1))
+			return func(ctx context.Context) error { return sem.Release(ctx, 1) }
+		},
+	}
+	for _, kind := range []string{"plain", "multi", "permit"} {
+		releases[kind] = func(s scene, c *holdfast.Client) func(context.Context) error {
+			return must(holdTakers[kind](s.Ctx, process{c})).release
+		}
+	}
+	playEach(t, 1, releases, func(s scene, acquire func(scene, *holdfast.Client) func(context.Context) error) {
+		proxy, c := s.ConnectVia(holdfast.WithoutReports())
+		outer, release := take(s, s.Ctx, c.Lock("outer")), acquire(s, c)
+		shutdown := asyncErr(func() error { return c.Shutdown(noDeadline) })
+		<-outer.Context().Done()
+		proxy.Add(faultproxy.Rule{Match: anyScript, Do: faultproxy.Delay(time.Second / 2)})
+		require.NoError(s, release(outer.Context()))
+		require.NoError(s, errors.Join(c.Lock("outer").Unlock(outer.Context()), (<-shutdown).Err))
+	})
+}
+
 func TestHoldThatOnlyItsOwnerAdmitsLateIsCanceled(t *testing.T) {
 	playEach(t, 1, map[string]string{"plain": "plain", "permit": "permit"}, func(s scene, kind string) {
 		p, owner := s.clients("app"), holdfast.WithOwner(s.Ctx)

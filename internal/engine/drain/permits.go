@@ -54,14 +54,14 @@ func (s *State) ReleasedPermits(key string, n int64) {
 	}
 }
 
-// UnreleasedPermits returns the key of a plain semaphore whose permits the client hasn't released, and their number, or 0.
+// UnreleasedPermits returns how many permits of plain semaphores the client hasn't released, and the key of one of them.
 func (s *State) UnreleasedPermits() (key string, n int64) {
 	s.permits.mu.Lock()
 	defer s.permits.mu.Unlock()
-	for key, n := range s.permits.byKey { // any one
-		return key, n
+	for other, count := range s.permits.byKey {
+		key, n = other, n+count
 	}
-	return "", 0
+	return key, n
 }
 
 func (p *plainPermits) areReleased() bool {

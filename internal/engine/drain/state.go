@@ -28,6 +28,7 @@ type State struct {
 	cancelOnce          sync.Once // all calls of Run share the beginning of step 3
 
 	requests  atomic.Int64
+	overdue   atomic.Int64 // see CountOverdue
 	functions functions
 	holds     holds
 	permits   plainPermits
@@ -56,6 +57,13 @@ func (s *State) BeginRequest() { s.requests.Add(1) }
 // EndRequest records the end of a request that BeginRequest recorded.
 func (s *State) EndRequest() {
 	s.requests.Add(-1)
+	s.notify()
+}
+
+// CountOverdue adds n to the holds that have passed their AtMost, and will be released after their safety margin. Step 3 waits for
+// them, because the margin of a long lease outlasts step 4.
+func (s *State) CountOverdue(n int64) {
+	s.overdue.Add(n)
 	s.notify()
 }
 

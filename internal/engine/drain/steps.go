@@ -78,6 +78,7 @@ func (s *State) awaitCanceledWork(ctx context.Context) {
 		limit = left - min(s.cfg.CommandTimeout, left/2)
 	}
 	s.await(ctx, limit, func() bool {
-		return s.holds.haveEnded() && s.functions.haveEnded() && s.permits.areReleased() || task.IsClosed(s.Closed)
+		isReleased := s.holds.haveEnded() && s.overdue.Load() == 0 && s.permits.areReleased()
+		return isReleased && s.functions.haveEnded() || task.IsClosed(s.Closed)
 	})
 }

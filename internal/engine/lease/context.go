@@ -183,6 +183,16 @@ func EndedByHold(ctx context.Context) bool {
 	return ok && errors.Is(cause, context.Cause(enclosing.Context))
 }
 
+// IsInterrupted reports whether only Shutdown has canceled ctx, through the context of a hold. A release with ctx then waits as with
+// a live context: Shutdown cancels all holds at once, so their releases queue for longer than the grace period of a canceled call.
+func IsInterrupted(ctx context.Context) bool {
+	if !errors.Is(context.Cause(ctx), errs.ErrClosed) || !EndedByHold(ctx) {
+		return false
+	}
+	outside := Outside(ctx)
+	return outside.Err() == nil || IsInterrupted(outside)
+}
+
 // IgnoreHoldEnd returns a context for releasing a hold with that hold's own context. The result is canceled when
 // ctx is, unless EndedByHold(ctx): then it follows Outside(ctx) instead. The caller must call stop.
 func IgnoreHoldEnd(ctx context.Context) (_ context.Context, stop context.CancelFunc) {

@@ -194,7 +194,7 @@ func isCanceled(ctx context.Context) bool { return ctx.Err() != nil }
 
 // release ends a grant, and blocks until Redis confirms that this client held the lock until then.
 func (e *entry) release(ctx context.Context, g *grant) error {
-	canceled := isCanceled(ctx)
+	canceled := isCanceled(ctx) && !lease.IsInterrupted(ctx)
 	e.lock()
 	now := time.Now()
 	e.expireLocked(now)

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/engine/core"
 	"github.com/holdfast-go/holdfast/internal/engine/hold"
+	"github.com/holdfast-go/holdfast/internal/engine/lease"
 	"github.com/holdfast-go/holdfast/internal/engine/object"
 	"github.com/holdfast-go/holdfast/internal/engine/owner"
 )
@@ -200,7 +201,7 @@ func (l *Lock) Unlock(ctx context.Context) error {
 	if err := l.obj.ValidateOpen(ctx, "unlock"); err != nil {
 		return err
 	}
-	canceled := isCanceled(ctx)
+	canceled := isCanceled(ctx) && !lease.IsInterrupted(ctx)
 	e := l.ref()
 	defer e.unref()
 	e.lock()

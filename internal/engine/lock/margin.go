@@ -23,6 +23,9 @@ type lapsedSet struct {
 // lapseLocked ends a live grant, and starts the safety margin of the lease margin for it.
 func (e *entry) lapseLocked(now time.Time, g *grant, margin *heldLease, cause error) {
 	hadHolder := g.state != grantPending
+	if hadHolder && margin != g.lease { // before the grant ends, or Shutdown could see neither
+		e.svc.Drain.CountOverdue(1)
+	}
 	e.revokeGrantLocked(now, g, cause)
 	if hadHolder { // a claim that is left without grants is released
 		e.beginMarginLocked(now, g, margin)
@@ -42,6 +45,13 @@ func (e *entry) beginMarginLocked(now time.Time, g *grant, margin *heldLease) {
 
 // isOverdue reports whether g is lapsed although its lease hasn't expired.
 func (g *grant) isOverdue() bool { return g.margin != nil && g.margin != g.lease }
+
+func (g *grant) leaveMargin() {
+	if g.isOverdue() {
+		g.entry.svc.Drain.CountOverdue(-1)
+	}
+	g.margin = nil
+}
 
 func (s *lapsedSet) considerSoonest(now time.Time, l *heldLease) {
 	if s.soonest == nil || l.untilMarginEnd(now) < s.soonest.untilMarginEnd(now) {
@@ -91,7 +101,7 @@ func (e *entry) endMarginLocked(now time.Time, g *grant) {
 		return
 	}
 	expired := !g.isOverdue()
-	g.margin = nil
+	g.leaveMargin()
 	e.lapsed.holds[g.kind.Mode]--
 	if e.lapsed.isEmpty() {
 		e.lapsed = nil
@@ -105,7 +115,7 @@ func (e *entry) endMarginLocked(now time.Time, g *grant) {
 // dropMarginsLocked forgets the lapsed grants before their margin has passed.
 func (e *entry) dropMarginsLocked() {
 	for _, g := range e.lapsed.grants() {
-		g.margin = nil
+		g.leaveMargin()
 	}
 	e.lapsed = nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
 	"github.com/holdfast-go/holdfast/internal/conn/script"
+	"github.com/holdfast-go/holdfast/internal/engine/lease"
 	"github.com/holdfast-go/holdfast/internal/engine/numbered"
 )
 
@@ -51,8 +52,14 @@ func (o *Object) mutate(ctx context.Context, op string, operation numbered.Opera
 	if err := o.ValidateOpen(ctx, op); err != nil {
 		return numbered.Reply{}, err
 	}
-	if ctx.Err() != nil && operation.OnCancel != numbered.Deliver {
+	switch {
+	case ctx.Err() == nil:
+	case operation.OnCancel != numbered.Deliver:
 		return numbered.Reply{}, errs.Failed(op, o.name, canceledError(ctx, nil), false)
+	case lease.IsInterrupted(ctx):
+		var stop context.CancelFunc
+		ctx, stop = lease.IgnoreHoldEnd(ctx)
+		defer stop()
 	}
 	operation.Target = o.target
 	operation.Deadline = time.Now().Add(o.Svc.CommandTimeout)
