@@ -159,9 +159,9 @@ type Result struct {
 // Idempotent acquires the named lock as TryLock does, so it waits for a running call only with [Wait]. While Redis is
 // unavailable, fn isn't called.
 //
-// The context of fn ends 10 s after ctx. It also ends when [Client.Shutdown] stops waiting, or when its own or an
-// enclosing hold or permit ends. If that interrupts the work, fn must return an error. After an error, a panic or a
-// crash, the next call runs fn again.
+// The context of fn ends 10 s after ctx, and nested calls add up their 10 s. It also ends when [Client.Shutdown] stops
+// waiting, or when its own or an enclosing hold or permit ends. If that interrupts the work, fn must return an error.
+// After an error, a panic or a crash, the next call runs fn again.
 //
 // After a success, Idempotent waits up to the command timeout to store the result, and continues in the background. So
 // pass no pooled context such as a *gin.Context, and call Shutdown before exiting. [Result] says how fn can run twice.

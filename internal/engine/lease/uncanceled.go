@@ -117,8 +117,8 @@ func (g *guard) watch(patience time.Duration, done <-chan struct{}, cancel conte
 	}
 }
 
-// endPoll is how often awaitEnd checks its holds.
-const endPoll = 10 * time.Millisecond
+// endPoll is how often awaitEnd checks its holds. Thousands of functions poll at once if their service hangs and their callers leave.
+const endPoll = 100 * time.Millisecond
 
 // awaitEnd blocks until one of the holds has ended or patience has passed, and returns the cause. It returns nil when done is
 // closed. It polls, because the holds' contexts may be canceled already, and a second signal would cost every hold an allocation.
