@@ -85,14 +85,10 @@ func TestFailbackAfterAFailoverThatTheClientHasMissed(t *testing.T) {
 // The address moves for good to a promoted replica that has no replicas and no sentinels. The control has never had sentinels.
 func TestMigrationToAServerWithoutSentinels(t *testing.T) {
 	t.Parallel()
-	for name, c := range map[string]struct {
-		rest          time.Duration
-		hasSubscriber bool
-		slack         time.Duration
-	}{
-		"a client in use":                       {0, false, time.Second},
-		"an idle client":                        {restTime, false, time.Second},
-		"an idle client beside another program": {restTime, true, 3 * time.Second}, // it listens for 4 s instead of 2
+	for name, c := range map[string]struct{ rest, least, slack time.Duration }{
+		"a client in use": {0, 0, time.Second},
+		// It listens for 4 s instead of 2, although nobody subscribes to the sentinels' channel. That is also so in a failback, while they switch.
+		"an idle client": {restTime, 4 * time.Second, 3 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -109,10 +105,6 @@ func TestMigrationToAServerWithoutSentinels(t *testing.T) {
 				d.must(errors.Join(subject.Lock("n").Do(d.ctx, nothing), control.Lock("n").Do(d.ctx, nothing)))
 			}
 			pause(c.rest)
-			if c.hasSubscriber {
-				listener := promoted.Admin().Subscribe(d.ctx, "__sentinel__:hello")
-				t.Cleanup(func() { d.must(listener.Close()) })
-			}
 			d.must(promoted.Admin().Do(d.ctx, "replicaof", "no", "one").Err())
 			move(promoted)
 			d.primary.Kill()
@@ -128,6 +120,7 @@ func TestMigrationToAServerWithoutSentinels(t *testing.T) {
 			}
 			d.must(calls.Wait())
 			t.Logf("the pause lasts %v, and %v for the control", pauses[0], pauses[1])
+			require.GreaterOrEqual(t, pauses[0], c.least)
 			require.Less(t, pauses[0], pauses[1]+c.slack)
 		})
 	}

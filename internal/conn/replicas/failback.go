@@ -5,8 +5,9 @@ import "time"
 // A client that was idle during a failover may wake during the failback, while both servers are primaries. Either one lacks a
 // replica then, just as after a plain failover, and a new primary has no witnesses yet. Time alone would lower the need.
 //
-//   - If the client meets the successor of its primary, it listens for as long as if it knew the sentinels, unless nobody subscribes
-//     to their channel. A hello that names the predecessor's address with a higher epoch means that the successor has been replaced.
+//   - If the client meets the successor of its primary, it listens for as long as if it knew the sentinels. A hello that names the
+//     predecessor's address with a higher epoch means that the successor has been replaced. The number of subscribers to their channel
+//     can't shorten that wait: sentinels reconnect when they switch, so it is 0 for a moment.
 //   - If it meets the server that has returned, it retires the primary in between, which it has never seen.
 //
 // Silence doesn't prolong that wait, because the address may have moved for good to a server that has no sentinels, or soon won't.
@@ -22,20 +23,6 @@ func (f *failback) isSuspected(now time.Time) bool { return now.Before(f.until) 
 // isShownBy reports whether h names the predecessor again.
 func (f *failback) isShownBy(h Hello) bool {
 	return f.isSuspected(h.HeardAt) && h.Primary == f.to.Primary && h.Epoch > f.to.Epoch
-}
-
-// SuspectsFailback reports whether the inquiry listens only for a failback. OnNoSubscriber may then shorten it.
-func (q *Inquiry) SuspectsFailback(now time.Time) bool {
-	q.rule.mu.Lock()
-	defer q.rule.mu.Unlock()
-	return q.rule.surveys.sentinels == 0 && q.rule.surveys.failback.isSuspected(now)
-}
-
-// OnNoSubscriber records that no sentinel subscribes to HelloChannel on the server.
-func (q *Inquiry) OnNoSubscriber() {
-	q.rule.mu.Lock()
-	defer q.rule.mu.Unlock()
-	q.rule.surveys.failback = failback{}
 }
 
 // followsRestLocked reports whether c is among the first counts after a rest. A client that has been trying for longer would

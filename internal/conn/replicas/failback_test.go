@@ -41,13 +41,6 @@ func TestClientThatHasMissedAFailoverHearsOfTheFailback(t *testing.T) {
 	}
 }
 
-func TestSuspectedFailbackEndsWithoutASubscriber(t *testing.T) {
-	b := meetsSuccessor(t, restTime)
-	require.True(t, b.inquiry.SuspectsFailback(b.now))
-	b.inquiry.OnNoSubscriber()
-	require.Nil(t, b.hears())
-}
-
 func TestSentinelsThatStopDoNotProlongASuspectedFailback(t *testing.T) {
 	b := meetsSuccessor(t, restTime)
 	require.Nil(t, b.survey, "it would make them witnesses")

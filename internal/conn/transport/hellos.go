@@ -39,9 +39,10 @@ func (t *Transport) survey(ctx context.Context, s *server, survey *replicas.Surv
 // surveyHellos ends a survey, unless it returns an error. The number of subscribers only says whether listening is worth a
 // connection: it includes other programs, and can include a sentinel twice.
 func (t *Transport) surveyHellos(ctx context.Context, s *server, survey *replicas.Survey) error {
-	if subscribers, err := t.helloSubscribers(ctx, s); err != nil {
-		return err
-	} else if subscribers == 0 {
+	subscribers := redis.NewMapStringIntCmd(ctx, "pubsub", "numsub", replicas.HelloChannel)
+	if t.sendAside(ctx, s, subscribers); subscribers.Err() != nil {
+		return subscribers.Err()
+	} else if subscribers.Val()[replicas.HelloChannel] == 0 {
 		survey.EndWith(time.Now(), nil)
 		return nil
 	}
@@ -60,12 +61,6 @@ func (t *Transport) surveyHellos(ctx context.Context, s *server, survey *replica
 	t.sendAside(ctx, s, info)
 	survey.EndWith(time.Now(), countOf(info, askedAt))
 	return nil
-}
-
-func (t *Transport) helloSubscribers(ctx context.Context, s *server) (int64, error) {
-	cmd := redis.NewMapStringIntCmd(ctx, "pubsub", "numsub", replicas.HelloChannel)
-	t.sendAside(ctx, s, cmd)
-	return cmd.Val()[replicas.HelloChannel], cmd.Err()
 }
 
 // ListenToHellos passes the messages of the sentinels' channel to hear, on a connection of its own. The first message is empty,
@@ -104,10 +99,8 @@ type helloWitnesses struct {
 	inquiry   *replicas.Inquiry
 	agreed    replicas.Verdict
 
-	ctx        context.Context // nil until it listens
-	cancel     context.CancelFunc
-	listener   sync.WaitGroup
-	hasCounted bool // it has asked for the number of subscribers
+	cancel   context.CancelFunc // nil until it listens
+	listener sync.WaitGroup
 
 	mu        sync.Mutex
 	heard     replicas.Hellos
@@ -131,28 +124,23 @@ func (w *helloWitnesses) judge(ctx context.Context) replicas.Judge {
 	}
 	judge := w.inquiry.JudgeHellos(time.Now(), heard, w.agreed)
 	if judge != nil && w.cancel == nil {
-		w.ctx, w.cancel = context.WithCancel(ctx)
-		w.listener.Go(func() { w.listen(w.ctx) })
-	}
-	if judge != nil && !w.hasCounted && w.inquiry.SuspectsFailback(time.Now()) { // the inquiry may have begun on the predecessor
-		w.hasCounted = true
-		w.listener.Go(func() {
-			if subscribers, err := w.transport.helloSubscribers(w.ctx, w.server); err == nil && subscribers == 0 {
-				w.inquiry.OnNoSubscriber()
-			}
-		})
+		ctx, w.cancel = context.WithCancel(ctx)
+		w.listener.Go(func() { w.listen(ctx) })
 	}
 	return judge
 }
 
-// listen takes a new connection whenever the sentinels are silent, because the address may have moved.
+// maxSilence spans two periods of a sentinel, because one that switches to another primary restarts its period.
+const maxSilence = 2 * replicas.HelloTime
+
+// listen takes a new connection whenever the sentinels are silent for maxSilence, because the address may have moved.
 func (w *helloWitnesses) listen(ctx context.Context) {
 	for pause := time.Duration(0); task.Sleep(pause, ctx.Done()); pause = followInterval / 2 {
 		err := ListenToHellos(ctx, w.server.client, func(message string, now time.Time) time.Time {
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			w.heard.Add(message, now)
-			return now.Add(replicas.HelloTime)
+			return now.Add(maxSilence)
 		})
 		if isRefusal(err) {
 			w.mu.Lock()
