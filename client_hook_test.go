@@ -3,8 +3,10 @@ package holdfast_test
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -125,3 +127,50 @@ func TestHookThatChangesOneKeyStopsAcquisitionsButNoRelease(t *testing.T) {
 }
 
 func nothing(context.Context) error { return nil }
+
+// spaceHook fails the test for a command that prints without a space, at which Datadog's hook would panic.
+type spaceHook struct {
+	keyHook
+	t    *testing.T
+	seen *sync.Map // the names of the commands
+}
+
+func (h spaceHook) check(cmds ...redis.Cmder) {
+	for _, cmd := range cmds {
+		h.seen.Store(cmd.Name(), true)
+		assert.Contains(h.t, cmd.String(), " ")
+	}
+}
+
+func (h spaceHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		h.check(cmd)
+		return next(ctx, cmd)
+	}
+}
+
+func (h spaceHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		h.check(cmds...)
+		return next(ctx, cmds)
+	}
+}
+
+func TestEveryCommandPrintsWithASpace(t *testing.T) {
+	t.Parallel()
+	ctx, rdb := t.Context(), redistest.Start(t).Client(t, clienttest.NoTimeouts)
+	hook := spaceHook{t: t, seen: new(sync.Map)}
+	rdb.AddHook(hook)
+	c, err := holdfast.New(rdb, clienttest.Options()...)
+	require.NoError(t, err)
+	require.NoError(t, c.Lock("n").Do(ctx, func(ctx context.Context) error {
+		for _, err := range c.Locks(ctx, "n*") {
+			require.NoError(t, err)
+		}
+		_, err := c.Lock("n").IsLocked(ctx)
+		return errors.Join(err, c.Ping(ctx))
+	}))
+	require.NoError(t, c.Shutdown(ctx))
+	_, hasSeen := hook.seen.Load("hello")
+	require.True(t, hasSeen)
+}

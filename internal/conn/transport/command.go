@@ -14,13 +14,30 @@ import (
 	"github.com/holdfast-go/holdfast/internal/conn/script"
 )
 
+// plainCommand is a redis.Cmd that prints with a space even if it has no arguments, as the typed commands of go-redis do. Datadog's
+// hook, up to dd-trace-go 2.12, cuts the text at its first space, and panics if there is none.
+type plainCommand struct{ redis.Cmd }
+
+func newPlainCommand(ctx context.Context, args ...any) *plainCommand {
+	return &plainCommand{*redis.NewCmd(ctx, args...)}
+}
+
+// String implements redis.Cmder.
+func (c *plainCommand) String() string {
+	text := c.Cmd.String()
+	if !strings.Contains(text, " ") {
+		return text + ": "
+	}
+	return text
+}
+
 // command is a redis.Cmd that go-redis doesn't retry, and that knows how often it may have run.
 //
 // The command's final error doesn't say that. A hook may retry the command, and a cluster client sends a pipeline again
 // if it got no connection. The error then describes only one of several attempts. So a command counts how often go-redis
 // writes it to a connection, and subtracts each write whose own reply says that it didn't run.
 type command struct {
-	redis.Cmd
+	plainCommand
 	isGrant   func(val any) bool // see script.Call.Replicated
 	isNewHold bool
 	// These are set if the command has a writeCounter.
@@ -46,7 +63,7 @@ const (
 
 // newCommand returns a command that doesn't count its runs.
 func newCommand(ctx context.Context, args ...any) *command {
-	return &command{Cmd: *redis.NewCmd(ctx, args...)}
+	return &command{plainCommand: plainCommand{*redis.NewCmd(ctx, args...)}}
 }
 
 // firstKeyArg is the index of the first key among the arguments of a script's command.
@@ -84,8 +101,8 @@ type argument []byte
 // MarshalBinary implements encoding.BinaryMarshaler.
 func (a *argument) MarshalBinary() ([]byte, error) { return *a, nil }
 
-// maxPrinted is how many bytes of a string go-redis puts into a trace.
-const maxPrinted = 64
+// maxPrinted is enough for holder IDs and channels, and keeps a stored result or a plan from filling a trace.
+const maxPrinted = 256
 
 // String returns the beginning of the argument, for hooks that print commands. Binary data is in hex, because a trace must be
 // valid UTF-8.

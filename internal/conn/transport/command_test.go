@@ -21,7 +21,7 @@ func TestArgumentsPrintAsShortText(t *testing.T) {
 	args := new(Transport).commandOf(t.Context(), &call, echo.Text(false), false).Args()
 
 	require.Equal(t, "key", args[firstKeyArg])
-	require.Equal(t, "[ff00 42 fe "+strings.Repeat("語", maxPrinted/3)+"]", fmt.Sprint(args[firstKeyArg+1:]))
+	require.Equal(t, "[ff00 42 fe "+strings.Repeat("語", 256/3)+"]", fmt.Sprint(args[firstKeyArg+1:]))
 }
 
 // The count relies on when go-redis calls a command's methods, so this test also runs on its newest version.

@@ -100,7 +100,7 @@ func (n node) CheckRole(ctx context.Context) error {
 	if t.knownRole() == roleHidden {
 		return nil
 	}
-	hello := func(ctx context.Context) error { return t.read(ctx, "", redis.NewCmd(ctx, "hello")) } // only a cluster needs a key
+	hello := func(ctx context.Context) error { return t.read(ctx, "", newPlainCommand(ctx, "hello")) } // only a cluster needs a key
 	if err := t.avoidDeadConns(ctx, "", hello); errors.Is(err, errDemoted) {
 		return WrapError(t.diagnose(ctx, err))
 	}

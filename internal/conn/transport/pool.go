@@ -92,11 +92,13 @@ func Send[C redis.Cmder](ctx context.Context, node redis.UniversalClient, add fu
 
 // SendArgs is Send for a command that has no method.
 func SendArgs(ctx context.Context, node redis.UniversalClient, args ...any) *redis.Cmd {
+	type processor interface {
+		Process(context.Context, redis.Cmder) error
+	}
+	cmd := newPlainCommand(ctx, args...)
 	return Send(ctx, node, func(to redis.Cmdable) *redis.Cmd {
-		if pipe, ok := to.(redis.Pipeliner); ok {
-			return pipe.Do(ctx, args...)
-		}
-		return node.Do(ctx, args...)
+		_ = to.(processor).Process(ctx, cmd) // cmd has the error; both node and its pipeline have that method
+		return &cmd.Cmd
 	})
 }
 

@@ -24,7 +24,7 @@ func (t *Transport) redirection(ctx context.Context, from *server, err error) (n
 		return nil, nil
 	}
 	if words[0] == "ASK" { // the slot is migrating to that node
-		first = []redis.Cmder{redis.NewCmd(ctx, "asking")}
+		first = []redis.Cmder{newPlainCommand(ctx, "asking")}
 	}
 	addr := dialAddr(words[2], source.Options().Addr)
 	// A reload asks a random node, which may be frozen. So the command waits for one only if its node is new.

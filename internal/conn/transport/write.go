@@ -106,11 +106,11 @@ func exec(ctx context.Context, pipe redis.Pipeliner, cmds []redis.Cmder) {
 
 // readWithRole sends cmds and HELLO on one connection.
 func readWithRole(ctx context.Context, pipe redis.Pipeliner, cmds ...redis.Cmder) role {
-	hello := redis.NewCmd(ctx, "hello")
+	hello := newPlainCommand(ctx, "hello")
 	if !execReads(ctx, pipe, append(slices.Clip(cmds), hello)) {
 		return roleUnknown
 	}
-	return roleOf(hello)
+	return roleOf(&hello.Cmd)
 }
 
 // execReads sends cmds in a pipeline. If a hook blocks them, it gives each the hook's error, and returns false.
