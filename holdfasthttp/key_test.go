@@ -70,6 +70,14 @@ func TestConnectionsOfOneAddressShareTheirLimit(t *testing.T) {
 			{"[2001:db8:0:1::1]:1000", "/", http.StatusOK},
 			{"[2001:db8:0:1::2%eth0]:1001", "/", http.StatusTooManyRequests},
 			{"[2001:db8:0:2::1]:1000", "/", http.StatusOK},
+			{"2001:db8:0:1::3", "/", http.StatusTooManyRequests},
+			{"[2001:db8:0:1::4]", "/", http.StatusTooManyRequests},
+			{"::ffff:192.0.2.7", "/", http.StatusTooManyRequests},
+			{"[64:ff9b::198.51.100.1]:1000", "/", http.StatusOK},
+			{"[64:ff9b::198.51.100.2]:1000", "/", http.StatusOK},
+			{"64:ff9b::c633:6402", "/", http.StatusTooManyRequests},
+			{"198.51.100.1:1000", "/", http.StatusTooManyRequests},
+			{"@", "/", http.StatusOK},
 			{"", "/", http.StatusOK},
 		} {
 			r, w := httptest.NewRequest(http.MethodGet, c.path, nil), httptest.NewRecorder()

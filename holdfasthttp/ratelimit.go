@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/netip"
 	"regexp"
@@ -28,11 +29,13 @@ type RateLimitConfig struct {
 	// Key returns the key that a request counts against, such as its account. Requests with an empty key share one limit.
 	//
 	// To limit by address, return r.RemoteAddr, or a key that contains it. The middleware drops the port from it, and replaces an
-	// IPv6 address with its /64 prefix, because one client can use that whole range.
+	// IPv6 address with its /64 prefix, because one client can use that whole range. An address in 64:ff9b::/96, from NAT64, counts as
+	// its IPv4 address.
 	//
-	// Behind a proxy, that is the proxy's address, so all users would share one limit. Join the X-Forwarded-For fields and take the
-	// last entry instead, because a client can forge the earlier entries. Go back one entry for each further proxy of yours. Trim
-	// the entry's spaces, parse it with netip.ParseAddr, and call Unmap. If it is still an IPv6 address, return its /64 prefix.
+	// Behind a proxy, that is the proxy's address, so all users would share one limit. In outer middleware, join the X-Forwarded-For
+	// fields, and set r.RemoteAddr to the last entry, without its spaces. A client can forge the earlier entries. Go back one entry for
+	// each further proxy of yours, and one for Google's load balancer, which appends its own address. The entry may have a port, as
+	// with Azure's Application Gateway. holdfast isn't tested with either.
 	Key func(*http.Request) string
 	// Name is the name of the policy in the response's header fields, and is part of the keys in Redis. Middleware with
 	// the same Name, Limit and Per shares its counts. If Limits is set, Name is used only in Redis, and middleware with
@@ -74,16 +77,25 @@ func (cfg RateLimitConfig) keyOf(r *http.Request) string {
 	if !strings.Contains(key, r.RemoteAddr) {
 		return key
 	}
-	remote, err := netip.ParseAddrPort(r.RemoteAddr)
-	if err != nil { // it has no port, as with a Unix socket
+	host, _, err := net.SplitHostPort(r.RemoteAddr)
+	if err != nil { // middleware for proxies sets it without a port
+		host = strings.Trim(r.RemoteAddr, "[]")
+	}
+	addr, err := netip.ParseAddr(host)
+	if err != nil { // as with a Unix socket
 		return key
 	}
-	addr := remote.Addr().Unmap()
+	if addr = addr.Unmap().WithZone(""); nat64.Contains(addr) {
+		addr, _ = netip.AddrFromSlice(addr.AsSlice()[nat64.Bits()/8:])
+	}
 	if addr.Is6() {
 		return strings.ReplaceAll(key, r.RemoteAddr, netip.PrefixFrom(addr, 64).Masked().String())
 	}
 	return strings.ReplaceAll(key, r.RemoteAddr, addr.String())
 }
+
+// nat64 has the addresses that stand for the IPv4 address in their last four bytes (RFC 6052).
+var nat64 = netip.MustParsePrefix("64:ff9b::/96")
 
 const (
 	defaultRateTimeout = 250 * time.Millisecond
