@@ -21,9 +21,9 @@
 // a few round trips. So a process in a crash loop takes no shards from healthy members. If no admitted member replies
 // within a second, the new member is admitted anyway.
 //
-// A member that shuts down leaves at once. If it can't reach Redis then, or is killed or paused, its shards move within
-// a lease. A member that can't reach Redis works until its locks are about to expire, and joins again when Redis is
-// back.
+// A member that shuts down leaves at once. If it can't reach Redis, Serve tries for a command timeout. If that fails, or
+// the member is killed or paused, its shards move within a lease. A member that can't reach Redis works until its locks
+// are about to expire, and joins again when Redis is back.
 //
 // # Cost
 //

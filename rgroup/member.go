@@ -175,13 +175,12 @@ func (m *member) heartbeat(ctx context.Context, listID string, shards []byte, p 
 		ttl.Milliseconds(), listID, shards, string(p.roster), p.waiting, digest(p.text), p.text, g.key(), quoted))
 }
 
-// leave removes the member from the group, even if ctx is canceled.
+// leave removes the member from the group, even if ctx is canceled. It tries for a command timeout, because the shards idle until the
+// member has left or expired.
 func (m *member) leave(ctx context.Context) {
 	const left = "-"
 	svc := m.group.obj.Svc
-	ctx, stop := svc.Runner.WithGrace(ctx)
-	defer stop()
-	if _, err := m.heartbeat(ctx, left, nil, proposal{}); err != nil && !errors.Is(err, errs.ErrClosed) && m.storedList != "" {
+	if _, err := m.heartbeat(context.WithoutCancel(ctx), left, nil, proposal{}); err != nil && !errors.Is(err, errs.ErrClosed) && m.storedList != "" {
 		svc.Notify.Log.Warn("holdfast: leaving a group is unconfirmed; its shards may move only when the member expires", "name", m.group.Name(), "cause", err)
 	}
 }

@@ -136,3 +136,16 @@ func TestNewMemberDoesNotWaitForADeadOneToRunFreeShards(t *testing.T) {
 		require.Len(s, members[0].Shards, 3, "b is admitted when no live member is left")
 	})
 }
+
+func TestMemberThatStopsInAShortOutageLeavesItsGroup(t *testing.T) {
+	play(t, func(s scene) {
+		f := s.fleet(lease)
+		stays, leaves := f.join(shardNames(0, 8)), f.join(shardNames(0, 8))
+		f.requireBalanced(orderly, 8, stays, leaves)
+		s.disconnect(leaves.Client)
+		leaves.stop()
+		time.Sleep(300 * time.Millisecond)
+		s.Link(leaves.Client).Refuse(false)
+		f.requireBalanced(commandTimeout, 8, stays)
+	})
+}
