@@ -20,6 +20,9 @@ import (
 // repeated if its process dies before the success is recorded. due is the same in both runs, so store it with the work,
 // and skip the work if it is already stored.
 //
+// A name is one job. Two jobs with one name lose runs to each other, and Run warns if one client has both. To make two jobs
+// exclude each other, give them two names, and take the same holdfast lock inside each.
+//
 // While Java or another scheduler still runs the job under the same lock, use [Once], or the job runs twice. For the
 // same reason, finish a rollout from Once to Run between two due times.
 //

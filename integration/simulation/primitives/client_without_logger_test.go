@@ -25,6 +25,7 @@ import (
 	"github.com/holdfast-go/holdfast/rlimiter"
 	"github.com/holdfast-go/holdfast/rlock"
 	"github.com/holdfast-go/holdfast/rquota"
+	"github.com/holdfast-go/holdfast/schedule"
 )
 
 // playWithDefaultLog plays f in a subtest whose scene gets the records of slog.Default. So its test must not be parallel.
@@ -660,6 +661,34 @@ func TestReleaseThatRedisRefusesIsShown(t *testing.T) {
 			}))
 			time.Sleep(time.Minute)
 			s.requireShown("Redis refused a release")
+		})
+	}
+}
+
+func TestSecondJobWithTheSameNameIsLogged(t *testing.T) {
+	const warning = "already runs a job of that name"
+	idle := func(context.Context, time.Time) error { return nil }
+	for name, run := range map[string]func(ctx context.Context, c *holdfast.Client, name string) error{
+		"schedule.Run": func(ctx context.Context, c *holdfast.Client, name string) error {
+			return schedule.Run(ctx, c, name, "0 * * * *", idle)
+		},
+		"RunJob": func(ctx context.Context, c *holdfast.Client, name string) error {
+			return c.RunJob(ctx, name, holdfast.Job{Next: everyTenSeconds, Func: idle})
+		},
+	} {
+		playWithDefaultLog(t, name, 1, func(s scene) {
+			c := s.Connect()
+			ctx, reload := context.WithCancel(s.Ctx)
+			s.running(func() error { return run(ctx, c, "report") })
+			reload()
+			s.running(func() error { return run(s.Ctx, c, "report") })
+			s.running(func() error { return run(s.Ctx, c, "other") })
+			s.running(func() error { return run(s.Ctx, s.Connect(), "report") })
+			require.Empty(s, s.logged(""))
+
+			s.running(func() error { return run(s.Ctx, c, "report") })
+			require.Len(s, s.logged(warning), 1)
+			require.Regexp(s, "two names.*Lock.*name=report", s.logged(warning)[0])
 		})
 	}
 }

@@ -19,10 +19,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/base/errs"
+	"github.com/holdfast-go/holdfast/internal/base/repeat"
 	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/conn/script"
 	"github.com/holdfast-go/holdfast/internal/engine/core"
@@ -77,6 +79,7 @@ func Run(ctx context.Context, l *lock.Lock, job Job, site hold.CallSite) (result
 	obj.Svc.Notify.Setup.CheckUnitTo(job.Logger, "StartWithin", job.StartWithin)
 	job.Logger = cmp.Or(job.Logger, obj.Svc.Notify.Log).With("name", l.Name())
 	p := &process{Job: job, svc: obj.Svc, lock: l, site: site, success: lastSuccess{changed: make(chan struct{}, 1)}}
+	defer p.warnIfSecondCall(ctx)()
 	if now := time.Now(); p.svc.Notify.WatchesJobs() {
 		p.latest.Store(&view{record: record{next: job.Next(now)}, at: now, readAt: now})
 		defer p.svc.Notify.BeginJob(hold.Subject{Name: l.Name(), Kind: "lock", Permits: 1, Election: true, Context: ctx}, p.status)()
@@ -108,6 +111,20 @@ func Run(ctx context.Context, l *lock.Lock, job Job, site hold.CallSite) (result
 			return fmt.Errorf("%w: run %s", errs.ErrClosed, errs.Quote(l.Name()))
 		}
 	}
+}
+
+// calls maps the key of each job of a client to the context of its latest call of Run, as a *context.Context.
+type calls struct{ sync.Map }
+
+// warnIfSecondCall warns if the client already runs a job of that name. It refuses nothing, because the calls of a reload may overlap.
+// The caller must call end.
+func (p *process) warnIfSecondCall(ctx context.Context) (end func()) {
+	latest, key := core.StateOf(p.svc, func() *calls { return new(calls) }), p.lock.Object().RedisKey()
+	if earlier, exists := latest.Swap(key, &ctx); exists && (*earlier.(*context.Context)).Err() == nil {
+		p.Logger.WarnContext(repeat.Admitted(), "holdfast: this client already runs a job of that name, so the two share their due times, "+
+			"and each loses runs: give them two names, and let them take one Lock inside to exclude each other")
+	}
+	return func() { latest.CompareAndDelete(key, &ctx) }
 }
 
 // logRetry reports a failed command, given how many have failed in a row before it.
