@@ -107,6 +107,22 @@ func TestPictureHasCyclesAndTheWorstChains(t *testing.T) {
 	require.Equal(t, "… 7 more names …", long.Nodes[2].Title)
 }
 
+func TestWaitsOfAProcessThatHasStoppedReportingAreNotCounted(t *testing.T) {
+	wait := func(key string, calls int, reportAge time.Duration) (w holdfast.SlowWait) {
+		w.Client, w.Key, w.Name, w.Count, w.ReportAge = reportAge.String(), key, key, calls, reportAge
+		return w
+	}
+	s := newSummary(holdfast.Waits{Waits: []holdfast.SlowWait{wait("dead", 9, time.Minute), wait("live", 5, time.Minute), wait("live", 1, time.Second)}})
+	require.Len(t, s.Queues, 1)
+	require.Equal(t, "live", s.Queues[0].Name)
+	require.Equal(t, 1, s.Queues[0].Rows[0].Calls)
+	require.Equal(t, 1, s.Calls)
+	require.Zero(t, s.Candidates)
+	var page strings.Builder
+	require.NoError(t, pages.ExecuteTemplate(&page, "queues", s))
+	require.Contains(t, page.String(), "Not counted: 14 calls of processes that have stopped reporting.")
+}
+
 // The page goes behind the application's own login, at any path.
 func ExampleHandler() {
 	client, err := holdfast.Open(server.URL(), holdfast.WithPrefix("shop:"))

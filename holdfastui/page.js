@@ -17,8 +17,9 @@ function byKey(parent) {
   return children;
 }
 
-// patch makes shown equal to fresh. It leaves the text alone that hasn't changed, and so keeps a selection in it.
-function patch(shown, fresh) {
+// patch makes shown equal to fresh. It leaves the text alone that hasn't changed, and so keeps a selection in it. selected is the
+// node in which the selection begins, or null.
+function patch(shown, fresh, selected) {
   if (shown.isEqualNode(fresh)) {
     return;
   }
@@ -28,18 +29,17 @@ function patch(shown, fresh) {
   for (const [key, node] of byKey(fresh)) {
     const kept = old.get(key);
     if (kept instanceof Element) {
-      patch(kept, node);
+      patch(kept, node, selected);
     }
     next.push(kept?.isEqualNode(node) || kept instanceof Element ? kept : node);
   }
   const wanted = new Set(next);
   old.forEach((node) => wanted.has(node) || node.remove());
-  arrange(shown, next);
+  arrange(shown, next, selected);
 }
 
 // arrange makes nodes the children of parent, in their order. A node that is moved loses its selection, so the others move around that one.
-function arrange(parent, nodes) {
-  const selected = getSelection().anchorNode;
+function arrange(parent, nodes, selected) {
   let cursor = parent.firstChild;
   for (const node of nodes) {
     if (node === cursor || node.contains(selected)) {
@@ -56,7 +56,7 @@ function show(fresh) {
   const links = () => [...document.querySelectorAll("main a")].filter((a) => a.getAttribute("href") === href);
   const place = links().indexOf(document.activeElement);
   const aged = [...document.querySelectorAll("[data-age=known]")];
-  patch(document.querySelector("main"), fresh);
+  patch(document.querySelector("main"), fresh, getSelection().anchorNode); // read once, because each read after a change forces a layout
   if (aged.some((element) => element.dataset.age === "unknown")) {
     quickUpdatesLeft = quickUpdates;
   }

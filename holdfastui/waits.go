@@ -16,8 +16,9 @@ type summary struct {
 	Bottlenecks []inspect.Bottleneck
 	Queues      []queue // each bottleneck, followed by the names behind it
 	MoreQueues  int
-	Calls       int // without Candidates
+	Calls       int // without Candidates and Stale
 	Candidates  int // of elections, and the standbys of jobs
+	Stale       int // the calls of processes that have stopped reporting; they count nowhere else
 
 	byKey map[string][]holdfast.SlowWait // the oldest first
 }
@@ -57,6 +58,10 @@ func newQueueRows(waits []holdfast.SlowWait) (rows []queueRow) {
 func newSummary(all holdfast.Waits) *summary {
 	s := &summary{Bottlenecks: all.Bottlenecks(), byKey: make(map[string][]holdfast.SlowWait)}
 	for _, w := range all.Waits {
+		if w.Staleness() != "" {
+			s.Stale += w.Count
+			continue
+		}
 		s.byKey[w.Key] = append(s.byKey[w.Key], w)
 		s.Candidates += w.Count
 	}

@@ -34,7 +34,8 @@ type Bottleneck struct {
 // Bottlenecks returns the primitives that the reported calls are ultimately waiting for, in descending order of Calls.
 // A call counts toward the primitive that it waits for. If a holder of that primitive is waiting too, the call counts
 // toward the primitive that the holder waits for, and so on. Each call counts once. A cycle is listed under one of its
-// primitives. The candidates of an election and the standbys of a scheduled job are left out.
+// primitives. The candidates of an election and the standbys of a scheduled job are left out, and so are the waits of a
+// client that has stopped reporting.
 //
 // Contexts don't show which calls hold the permits of an expirable semaphore, so its holders are matched to waits by
 // process and age. holdfast waits and the web page mark that guess with "probably":
@@ -44,7 +45,7 @@ type Bottleneck struct {
 // A plain semaphore doesn't record its holders, so its waiters always count toward the semaphore itself.
 func (w Waits) Bottlenecks() []Bottleneck {
 	waits := slices.DeleteFunc(slices.Clone(w.Waits), func(s SlowWait) bool {
-		return s.Expected && (s.Kind == "fenced" || s.Kind == "lock")
+		return s.Expected && (s.Kind == "fenced" || s.Kind == "lock") || s.ReportAge >= staleAfter
 	})
 	slices.SortStableFunc(waits, func(a, b SlowWait) int { return cmp.Compare(b.Age, a.Age) })
 	names := make(map[string]Bottleneck)

@@ -245,6 +245,12 @@ func (i Info) primitiveDetails() []string {
 			d = append(d, i.Holders[0].String())
 		case i.HolderCount == 2 && len(i.Holders) == 2 && i.Holders[0].Owner == i.Holders[1].Owner:
 			d = append(d, i.Holders[0].String(), "who reads too")
+		case i.Mode == "read": // the readers of one client are one holder
+			holds := int64(i.HolderCount - len(i.Holders)) // at least one for each holder that isn't listed
+			for _, h := range i.Holders {
+				holds += h.Count
+			}
+			add("%d read holds", holds)
 		default:
 			add("%d %sers", i.HolderCount, strings.TrimSuffix(i.Mode, "e"))
 		}

@@ -116,7 +116,7 @@ func TestInspectReadsRedisson(t *testing.T) {
 				"set {@}:" + java62 + ":rwlock_timeout:1 1 px 3600000",
 				"zadd {@}:holdfast:writers " + in(time.Hour) + " go:1", "zadd {@}:holdfast:readers " + in(time.Hour) + " go:2",
 			},
-			kind: holdfast.KindRWLock, summary: "read-write lock, 3 readers, 2 waiting, expires in 2h0m0s",
+			kind: holdfast.KindRWLock, summary: "read-write lock, 4 read holds, 2 waiting, expires in 2h0m0s",
 			check: func(i holdfast.Info) {
 				require.Equal(t, "read", i.Mode)
 				require.Equal(t, 3, i.HolderCount)

@@ -25,7 +25,7 @@ func TestInspect(t *testing.T) {
 	require.NoError(t, r.HSet(t.Context(), lockName(t), "mode", "read", "c:1", 2, "c:2", 1).Err())
 	code, stdout, stderr := holdfastCall(t, "inspect", lockName(t))
 	require.Zero(t, code, stderr)
-	for _, want := range []string{`kind +read-write lock, 2 readers, without expiry`, `mode +read`, `HOLDER +HOLDS +MODE +AGE +TAKEN AT +LEASE LEFT`, `c:1 +2 +read +- +- +over`} {
+	for _, want := range []string{`kind +read-write lock, 3 read holds, without expiry`, `mode +read`, `HOLDER +HOLDS +MODE +AGE +TAKEN AT +LEASE LEFT`, `c:1 +2 +read +- +- +over`} {
 		require.Regexp(t, want, stdout)
 	}
 	code, stdout, _ = holdfastCall(t, "inspect", lockName(t), "--json")

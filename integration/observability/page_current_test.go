@@ -204,3 +204,34 @@ func TestNameThatIsCopiedFromThePageIsFound(t *testing.T) {
 		b.await(listedNames + ` == new URLSearchParams(location.search).get("pattern")`)
 	}
 }
+
+func TestUpdateOfAHundredRowsForcesFewLayouts(t *testing.T) {
+	t.Parallel()
+	const rows, updates, most = 100, 2, 20
+	c := clienttest.Open(t, redistest.Start(t).URL())
+	for i := range rows {
+		lock(t, c, fmt.Sprint("order:", i))
+	}
+	b, _ := openPage(t, c)
+	b.await(fmt.Sprintf(`document.querySelectorAll("#locks code").length == %d`, rows))
+	call[struct{}](b, "Performance.enable", `{}`)
+	layouts := func() float64 {
+		type metric struct {
+			Name  string
+			Value float64
+		}
+		all := call[struct{ Metrics []metric }](b, "Performance.getMetrics", `{}`).Metrics
+		return all[slices.IndexFunc(all, func(m metric) bool { return m.Name == "LayoutCount" })].Value
+	}
+	// Only the test updates the page from here on. Each update has to change every row.
+	b.await(`(scheduleUpdate = () => { window.isIdle = true }, window.isIdle)`)
+	before := layouts()
+	for range updates {
+		b.await(`(window.isIdle = false, document.querySelectorAll("#locks tr td:last-child").forEach(cell => cell.append("outdated")), update())`)
+		b.await(`isIdle`)
+	}
+	b.await(`!document.querySelector("#locks").textContent.includes("outdated")`)
+	count := layouts() - before
+	t.Logf("%v layouts in %d updates", count, updates)
+	require.LessOrEqual(t, count, float64(most))
+}
