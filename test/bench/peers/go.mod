@@ -5,7 +5,7 @@ go 1.27.0
 require (
 	github.com/bsm/redislock v0.10.0
 	github.com/go-redis/redis_rate/v10 v10.0.1
-	github.com/go-redsync/redsync/v4 v4.18.1
+	github.com/go-redsync/redsync/v4 v4.18.2
 	github.com/holdfast-go/holdfast v0.0.0
 	github.com/holdfast-go/holdfast/integration v0.0.0
 	github.com/redis/go-redis/v9 v9.24.1
