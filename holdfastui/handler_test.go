@@ -118,6 +118,7 @@ func TestWaitsOfAProcessThatHasStoppedReportingAreNotCounted(t *testing.T) {
 	require.Equal(t, 1, s.Queues[0].Rows[0].Calls)
 	require.Equal(t, 1, s.Calls)
 	require.Zero(t, s.Candidates)
+	require.Zero(t, holdfast.Info{SlowWaits: []holdfast.SlowWait{wait("dead", 9, time.Minute)}}.Waiting())
 	var page strings.Builder
 	require.NoError(t, pages.ExecuteTemplate(&page, "queues", s))
 	require.Contains(t, page.String(), "Not counted: 14 calls of processes that have stopped reporting.")

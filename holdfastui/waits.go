@@ -18,7 +18,7 @@ type summary struct {
 	MoreQueues  int
 	Calls       int // without Candidates and Stale
 	Candidates  int // of elections, and the standbys of jobs
-	Stale       int // the calls of processes that have stopped reporting; they count nowhere else
+	Stale       int // the calls of processes that have stopped reporting
 
 	byKey map[string][]holdfast.SlowWait // the oldest first
 }
@@ -57,17 +57,19 @@ func newQueueRows(waits []holdfast.SlowWait) (rows []queueRow) {
 
 func newSummary(all holdfast.Waits) *summary {
 	s := &summary{Bottlenecks: all.Bottlenecks(), byKey: make(map[string][]holdfast.SlowWait)}
+	var current []holdfast.SlowWait
 	for _, w := range all.Waits {
 		if w.Staleness() != "" {
 			s.Stale += w.Count
 			continue
 		}
+		current = append(current, w)
 		s.byKey[w.Key] = append(s.byKey[w.Key], w)
 		s.Candidates += w.Count
 	}
 	for _, b := range s.Bottlenecks {
 		s.Calls += b.Calls
-		s.add(b, nextInCycle(all.Waits, b.Key))
+		s.add(b, nextInCycle(current, b.Key))
 	}
 	s.Candidates -= s.Calls
 	return s

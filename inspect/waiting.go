@@ -14,14 +14,16 @@ func (i Info) Age() time.Duration {
 }
 
 // Waiting returns how many calls are known to wait, from the reports or from the queues in Redis.
-// Each queued client counts as at least one call.
+// Each queued client counts as at least one call. The report of a client that has stopped reporting doesn't count.
 func (i Info) Waiting() int { return max(i.waitingCalls(), i.QueuedClients) }
 
 // waitingCalls returns the number of waiters that are reported or listed.
 func (i Info) waitingCalls() int {
 	reported := 0
 	for _, w := range i.SlowWaits {
-		reported += w.Count
+		if w.ReportAge < staleAfter {
+			reported += w.Count
+		}
 	}
 	return max(reported, i.QueueLen+len(i.Writers)+len(i.Readers))
 }

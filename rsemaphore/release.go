@@ -95,7 +95,7 @@ func (e *Expirable) releaseExisting(ctx context.Context, ids []id) error {
 }
 
 // releaseDetachable runs releaseMany. If ctx is canceled, or was already done and no reply arrives within
-// the grace period, it returns ErrUncertain, and the release continues in the background.
+// the grace period, it returns ErrUncertain, and the release continues in the background. See also lease.IsInterrupted.
 func (e *Expirable) releaseDetachable(ctx context.Context, all bool, ids []id) (int, error) {
 	var n int
 	e.svc.Drain.BeginRequest() // Shutdown waits for it

@@ -87,6 +87,8 @@ func (r recipe) allows(d disturbance, v violation) bool {
 		return d == emptyRestart && strings.Contains(r.except, "skip")
 	case !slices.Contains(r.prevents, v.fault):
 		return true
+	case v.fault == unwantedWrite:
+		return false
 	case d == crash, d == emptyRestart:
 		return strings.Contains(strings.ToLower(r.except), string(d))
 	}

@@ -24,6 +24,18 @@ func TestArgumentsPrintAsShortText(t *testing.T) {
 	require.Equal(t, "[ff00 42 fe "+strings.Repeat("語", 256/3)+"]", fmt.Sprint(args[firstKeyArg+1:]))
 }
 
+// Datadog's hook panics without that space.
+func TestCommandWithoutArgumentsPrintsWithASpace(t *testing.T) {
+	t.Parallel()
+	cluster := redistest.StartCluster(t, 2)
+	rdb, source := cluster.Client(t), cluster.Nodes()[0].Client(t)
+	target := cluster.Nodes()[1].Addr()
+	_, first := transportOn(t, rdb, Config{}).redirection(t.Context(), &server{node: source}, reply("ASK 1 "+target))
+
+	require.Equal(t, "asking: ", first[0].String())
+	require.Equal(t, "ping: ", newCommand(t.Context(), "ping").String())
+}
+
 // The count relies on when go-redis calls a command's methods, so this test also runs on its newest version.
 func TestRunsAreCounted(t *testing.T) {
 	t.Parallel()

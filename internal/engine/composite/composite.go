@@ -290,8 +290,8 @@ func withMemberTimeout(ctx context.Context, d time.Duration) (context.Context, c
 // forEachDetached is ForEach for operations that may end a hold from which ctx derives. The end of a hold
 // doesn't cancel f, but any other cancellation of ctx does. f is limited to timeout, unless that is 0.
 //
-// If ctx is already done, f gets it unchanged. A member then waits briefly, and its release continues in
-// the background.
+// If ctx is already done, f gets it unchanged. A member then waits briefly, unless lease.IsInterrupted, and its
+// release continues in the background.
 func forEachDetached(ctx context.Context, timeout time.Duration, n int, f func(ctx context.Context, i int) error) []error {
 	ctx = cmp.Or(ctx, context.Background()) // a nil context must not prevent a release
 	detached := ctx

@@ -30,7 +30,8 @@ func IgnoreCancel(ctx context.Context) (_ context.Context, stop context.CancelFu
 }
 
 // OutlastCaller returns the context for f, which must not have ended. It is like that of the hold of f, but ends GraceTime after the
-// caller's context. It still ends at once with that hold, with a hold around it, and at Cancel. The caller must call stop.
+// caller's context. It still ends with that hold, with a hold around it, and at Cancel; once the caller has left, up to endPoll later.
+// The caller must call stop.
 //
 // If the context of the hold has ended or passed its deadline, f must not begin, and OutlastCaller returns that context's error.
 func (f *Function) OutlastCaller() (_ context.Context, stop context.CancelFunc, err error) {
