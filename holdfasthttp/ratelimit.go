@@ -33,9 +33,9 @@ type RateLimitConfig struct {
 	// its IPv4 address.
 	//
 	// Behind a proxy, that is the proxy's address, so all users would share one limit. In outer middleware, join the X-Forwarded-For
-	// fields, and set r.RemoteAddr to the last entry, without its spaces. A client can forge the earlier entries. Go back one entry for
-	// each further proxy of yours, and one for Google's load balancer, which appends its own address. The entry may have a port, as
-	// with Azure's Application Gateway. holdfast isn't tested with either.
+	// fields, and set r.RemoteAddr to the last entry, without its spaces. Keep r.RemoteAddr if there is none. A client can forge the
+	// earlier entries. Go back one entry for each further proxy of yours, and one for Google's load balancer, which appends its own
+	// address. The entry may have a port, as with Azure's Application Gateway. holdfast isn't tested with either.
 	Key func(*http.Request) string
 	// Name is the name of the policy in the response's header fields, and is part of the keys in Redis. Middleware with
 	// the same Name, Limit and Per shares its counts. If Limits is set, Name is used only in Redis, and middleware with

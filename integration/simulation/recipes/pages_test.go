@@ -95,7 +95,7 @@ func callMeteredAPI(ctx context.Context, client *holdfast.Client, estimate int64
 		if err != nil {
 			return err // ErrNotAcquired if there is no room before the deadline of ctx
 		}
-		used, retryAfter, err := callAPI(ctx)
+		used, retryAfter, err := callAPI(ctx) // every 429 needs a positive retryAfter
 		if err != nil {
 			return err // the API may have served it, so refund nothing
 		}
