@@ -110,7 +110,7 @@ func TestOverviewGivesEachLineOfCode(t *testing.T) {
 	b, _ := openPage(t, api)
 	isReported := textOf("#bottleneck") + `.includes("2 of 2") && !` + textOf("#limits") + `.includes("unknown")`
 	shown := read[struct{ Waiters, Readers []string }](b, isReported, `{
-		waiters: [...document.querySelectorAll('#waits [data-label="Waiters"]')].map(e => e.firstChild.data + " " + e.querySelector("code").innerText).sort(),
+		waiters: [...document.querySelectorAll('#waits [data-label="Waiters"]')].map(e => e.firstChild.data.trim() + " " + e.querySelector("code").innerText).sort(),
 		readers: [...document.querySelectorAll('#locks [data-key="prices"] code')].map(e => e.innerText)}`)
 	b.screenshot("lines")
 	assert.Len(t, slices.Compact(shown.Readers), 2)

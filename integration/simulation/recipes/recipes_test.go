@@ -38,44 +38,54 @@ type recipe struct {
 
 var recipes = map[string]recipe{
 	"deposit": {
-		"locks.md", deposits(deposit), []fault{lostUpdate, unwantedWrite},
+		"locks.md", deposits(deposit),
+		[]fault{lostUpdate, unwantedWrite},
 		"The first example loses no update, unless its write times out or outlasts the lock, as in an empty restart.",
 	},
 	"job queue": {
-		"semaphores.md", queuedJobs(runQueuedJob), []fault{overlap},
+		"semaphores.md", queuedJobs(runQueuedJob),
+		[]fault{overlap},
 		"A tenant's jobs then overlap only if a call fails or outlasts its permit, as in an empty restart.",
 	},
 	"changing limit": {"semaphores.md", changingLimits(runUnderChangingLimit), []fault{overlap, lostPlace}, ""},
 	"latch": {
-		"semaphores.md", imports(importAndCountDown), []fault{earlyOpening},
+		"semaphores.md", imports(importAndCountDown),
+		[]fault{earlyOpening},
 		"Only a crash or an empty restart of Redis can then open the latch early.",
 	},
 	"metered API": {
-		"limits.md", meteredCalls(callMeteredAPI), []fault{overLimit, earlyRetry},
+		"limits.md", meteredCalls(callMeteredAPI),
+		[]fault{overLimit, earlyRetry},
 		"Low estimates, or lost charges as in an empty restart, can exceed the API's limits.",
 	},
 	"job": {
-		"jobs.md", nightlyReports(runNightly), []fault{repeatedEffect},
+		"jobs.md", nightlyReports(runNightly),
+		[]fault{repeatedEffect},
 		"A crash or a call that fails repeats a run, and an empty restart of Redis can repeat or skip it.",
 	},
 	"group": {
-		"jobs.md", feedWorkers(serveFeeds), []fault{repeatedEffect, overlap},
+		"jobs.md", feedWorkers(serveFeeds),
+		[]fault{repeatedEffect, overlap},
 		"A step then repeats or overlaps only after a crash, an empty restart of Redis, or a call that fails.",
 	},
 	"token": {
-		"patterns.md", tokenUsers, []fault{repeatedEffect},
+		"patterns.md", tokenUsers,
+		[]fault{repeatedEffect},
 		"A rotated token is then lost only in a crash, an empty restart of Redis, or a call that fails.",
 	},
 	"cache": {
-		"patterns.md", cachedPrices(changePrice), []fault{staleEntry},
+		"patterns.md", cachedPrices(changePrice),
+		[]fault{staleEntry},
 		"An old value then stays only if a write times out or outlasts the lock, as in an empty restart.",
 	},
 	"consumer": {
-		"patterns.md", charges(chargeOnce), []fault{repeatedEffect},
+		"patterns.md", charges(chargeOnce),
+		[]fault{repeatedEffect},
 		"A crash, an empty restart of Redis, or a call that fails in any way repeats the charge.",
 	},
 	"Idempotency": {
-		"patterns.md", orderRequests, []fault{repeatedEffect},
+		"patterns.md", orderRequests,
+		[]fault{repeatedEffect},
 		"For 24 hours, or until an empty restart of Redis, a repeated request gets the stored response.",
 	},
 }
