@@ -52,7 +52,7 @@ func newRow(i *holdfast.Info) row {
 // isWaitedFor reports whether a call waits for the name. The standbys of a job don't count.
 func isWaitedFor(i *holdfast.Info) bool {
 	if i.Job != nil {
-		return slices.ContainsFunc(i.SlowWaits, func(w holdfast.SlowWait) bool { return !w.Expected })
+		return slices.ContainsFunc(i.SlowWaits, func(w holdfast.SlowWait) bool { return !w.Expected && w.Staleness() == "" })
 	}
 	return i.Waiting() > 0
 }

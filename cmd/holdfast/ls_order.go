@@ -72,7 +72,7 @@ func waiters(i holdfast.Info) (n int) {
 		return max(int(i.Listeners), i.Waiting())
 	}
 	for _, w := range i.SlowWaits {
-		if !w.Expected {
+		if !w.Expected && w.Staleness() == "" {
 			n += w.Count
 		}
 	}
