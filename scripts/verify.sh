@@ -95,7 +95,7 @@ long_histories() {
 
 # The packages of the simulation that other parts run without the race detector.
 part_race() {
-  step "race" env PKGS=./integration/simulation/... scripts/test.sh -skip '^Test(Histories|FixedHistories|LateCopies|Bursts)'
+  step "race" env PKGS=./integration/simulation/... scripts/test.sh -skip '^Test(Histories|FixedHistories|LateCopies|Bursts|Recipes|Traps)'
   step "histories and bursts" go test -count=1 -timeout 30m ./integration/simulation -run '^Test(Histories|LateCopies|Bursts)' -for 0 -histories 30 -bursts 6
 }
 

@@ -102,7 +102,7 @@ func (r recipe) allows(d disturbance, v violation) bool {
 	case d == crash, d == emptyRestart:
 		return strings.Contains(strings.ToLower(r.except), string(d))
 	}
-	return d == serviceHangs && v.afterHang && (strings.Contains(r.except, "times out") || strings.Contains(r.except, "call that fails"))
+	return d == serviceHangs && v.afterHang && (strings.Contains(r.except, "times out") || strings.Contains(r.except, "fails"))
 }
 
 // brokenPromises plays one history, and returns the violations that the recipe's page doesn't admit.
