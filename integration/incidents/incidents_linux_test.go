@@ -29,6 +29,13 @@ const (
 	slowestControl = 4 * time.Second
 )
 
+// The terms of "How long a failover may take" in docs/reliability.md.
+const (
+	sentinelFailover = 2 * time.Second         // after down-after-milliseconds
+	tlsReconnect     = 4500 * time.Millisecond // a client spreads its handshakes
+	replicaPause     = 2 * time.Second         // the new primary has one replica fewer
+)
+
 // incident strikes the primary, and blocks until the deployment has one that works.
 type incident func(t *testing.T, d *deployment)
 
@@ -81,14 +88,19 @@ func TestIncidents(t *testing.T) {
 			for name, strike := range incidents {
 				t.Run(fmt.Sprint(kind, "/", s, "/", name), func(t *testing.T) {
 					t.Parallel()
-					testIncident(t, deploy(t, kind, s, 2*time.Second), strike)
+					later := muchLater
+					if kind == topology.Sentinel && s == withTLS {
+						later = tlsReconnect + replicaPause
+					}
+					testIncident(t, deploy(t, kind, s, 2*time.Second), strike, later)
 				})
 			}
 		}
 	}
 }
 
-func testIncident(t *testing.T, d *deployment, strike incident) {
+// later is by how much holdfast may be served later than go-redis.
+func testIncident(t *testing.T, d *deployment, strike incident, later time.Duration) {
 	const each = 8 // go-redis asks the nodes of a cluster in random order, so a fault may hit only a few clients
 	clients := slices.Concat(d.connect(t, control, each), d.connect(t, opened, each), d.connect(t, advised, each))
 	var back time.Duration
@@ -101,7 +113,7 @@ func testIncident(t *testing.T, d *deployment, strike incident) {
 	t.Logf("a primary worked after %v; %v", back.Round(100*time.Millisecond), seen)
 	for _, s := range []setup{opened, advised} {
 		assert.Empty(t, seen[s].lost, s)
-		assert.LessOrEqual(t, seen[s].gap, min(seen[control].gap, back+slowestControl)+muchLater, s)
+		assert.LessOrEqual(t, seen[s].gap, min(seen[control].gap, back+slowestControl)+later, s)
 	}
 }
 

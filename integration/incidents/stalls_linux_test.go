@@ -179,22 +179,27 @@ func (d *deployment) openConnections(t *testing.T, c *holdfast.Client, n int) {
 // pool gets the longer timeout only with the default lease. The cases don't run in parallel, because the handshakes of one
 // failover occupy two cores.
 func TestHoldsSurviveTheFailoverOfAFrozenPrimary(t *testing.T) {
-	const each = 8
+	const (
+		each      = 8
+		downAfter = time.Second
+		// shortestLease is the first whole second whose two thirds cover a failover under Sentinel.
+		shortestLease = ((downAfter+sentinelFailover+tlsReconnect+replicaPause)*3/2 + time.Second - 1) / time.Second * time.Second
+	)
 	for name, tt := range map[string]struct {
 		kind  topology.Kind
 		lease time.Duration
 		opts  []holdfast.Option
 	}{
-		// The new primary has one replica fewer, which costs a client that waits for replicas 2 s more.
+		// A client that waits for no replica has no replicaPause.
 		"sentinel/9s without replicas": {topology.Sentinel, 9 * time.Second, []holdfast.Option{holdfast.WithoutReplicas()}},
-		"sentinel/12s":                 {topology.Sentinel, 12 * time.Second, nil},
+		"sentinel/15s":                 {topology.Sentinel, shortestLease, nil},
 		"sentinel/30s":                 {topology.Sentinel, 30 * time.Second, nil},
 		// With 9 s, any client loses holds that happens to ask the frozen node for the slot map.
 		"cluster/15s": {topology.Cluster, 15 * time.Second, nil},
 		"cluster/30s": {topology.Cluster, 30 * time.Second, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := deploy(t, tt.kind, withTLS, time.Second)
+			d := deploy(t, tt.kind, withTLS, downAfter)
 			opts := append([]holdfast.Option{holdfast.WithLease(tt.lease)}, tt.opts...)
 			pools := []string{"", "&max_active_conns=2"}
 			var clients []*client
