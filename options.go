@@ -438,7 +438,7 @@ func checkContext(ctx context.Context, call string) error {
 //     overloads Redis.
 //
 // [held back]: https://github.com/holdfast-go/holdfast/blob/main/docs/reliability.md#under-overload
-// [a short overload]: https://github.com/holdfast-go/holdfast/blob/main/docs/benchmarks.md#load-shedding
+// [a short overload]: https://github.com/holdfast-go/holdfast/blob/main/docs/reliability.md#limits-of-load-shedding
 func WithLoadSheddingAbove(callsPerSecond int) Option {
 	if callsPerSecond < 0 {
 		return invalidOption("WithLoadSheddingAbove(%d): the rate must not be negative; math.MaxInt turns shedding off", callsPerSecond)

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Prints the CPU time of compiling holdfast and a user's package that takes a lock, beside redsync and redislock.
-# Their dependencies, such as go-redis, are compiled first and aren't counted. docs/benchmarks.md has the result.
+# Their dependencies, such as go-redis, are compiled first and aren't counted. Each figure is the user and system time of
+# go build, of which about 0.3 s is the go command itself.
 #
 #   scripts/bench-compile.sh [commit…]   also measures holdfast at those commits
 #

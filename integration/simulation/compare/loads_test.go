@@ -93,7 +93,7 @@ var loads = slices.Concat(mostlyFree, besideSilentRivals, []load{
 	{kind: call.Write, clients: 60, channels: none, traffic: manyReads, reads: 80},
 	{kind: call.Write, clients: 3, channels: some, traffic: shortHolds, reads: 80},
 
-	// What a saturated name grants with and without channels; docs/benchmarks.md quotes these.
+	// What a saturated name grants with and without channels; see docs/waiting.md#without-channels.
 	{kind: call.Plain, clients: 3, channels: all, traffic: traffic{workers: 1, hold: 2 * ms}},
 	{kind: call.Plain, clients: 3, channels: none, traffic: traffic{workers: 1, hold: 2 * ms}},
 	{kind: call.Plain, clients: 3, channels: all, traffic: traffic{workers: 1, hold: 40 * ms}},

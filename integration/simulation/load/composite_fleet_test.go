@@ -166,7 +166,7 @@ func TestQuorumGrantsAFreeLockUntilTheDeadline(t *testing.T) {
 	}
 }
 
-// Each client that passes a lock among its owners delays the multi lock. docs/benchmarks.md quotes the waits.
+// Each client that passes a lock among its owners delays the multi lock.
 func TestMultiLockIsServedBesideOwnersOnASlowLink(t *testing.T) {
 	const clients, workers, calls = 8, 4, 5 // workers are of each client, for each member
 	const roundTrip, work = 10 * time.Millisecond, 2 * time.Millisecond

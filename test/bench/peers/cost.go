@@ -111,15 +111,7 @@ func compareCosts(ctx context.Context, pattern, out string) error {
 			c.Name, (totals[1].Instructions - totals[0].Instructions) / calls, (totals[1].Allocations - totals[0].Allocations) / calls,
 		})
 	}
-	text, err := render(costText, p)
-	if err != nil {
-		return err
-	}
-	if out == "" {
-		_, err = os.Stdout.Write(text)
-		return err
-	}
-	return costSection.write(out, text, nil)
+	return costSection.publish(out, costText, p)
 }
 
 // countRun returns the total cost of a number of calls on a new server, and the server's version.

@@ -19,10 +19,6 @@ type packet struct {
 type delayLine struct {
 	delay   time.Duration
 	packets chan packet
-
-	// Read these only after run has returned.
-	delivered int
-	late      time.Duration // the sum over those packets
 }
 
 func newDelayLine(delay time.Duration) *delayLine {
@@ -63,8 +59,6 @@ func (l *delayLine) run(ctx context.Context) error {
 				return err
 			}
 		}
-		l.delivered++
-		l.late += time.Since(due)
 		if p.data == nil {
 			p.to.Close()
 		} else if _, err := p.to.Write(p.data); err != nil {

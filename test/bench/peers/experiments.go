@@ -5,11 +5,10 @@ import (
 	"time"
 )
 
-// experiment is one panel of the chart: several subjects under the same rising load.
+// experiment is one table: several subjects under the same rising load.
 type experiment struct {
 	Title    string
 	subjects []subject
-	rivals   bool      // the first subject is holdfast, and the rest are other libraries
 	rates    []float64 // offered per second
 	clients  int
 	work     time.Duration
@@ -24,12 +23,12 @@ var shortBlip = blip{start: 100 * time.Millisecond, length: blipLength}
 
 var experiments = []experiment{
 	{
-		Title: "Lock, 1 ms of work, one client", rivals: true,
+		Title:    "Lock, 1 ms of work, one client",
 		subjects: lockSubjects("holdfast", "redsync", "redsync, 5 ms", "redislock", "redislock, 5 ms", "rueidislock"),
 		rates:    []float64{100, 300, 800, 2500}, clients: 1, work: time.Millisecond, holders: 1,
 	},
 	{
-		Title: "Lock, 1 ms of work, four clients", rivals: true,
+		Title:    "Lock, 1 ms of work, four clients",
 		subjects: lockSubjects("holdfast", "redsync, 5 ms", "redislock, 5 ms", "rueidislock"),
 		rates:    []float64{100, 800, 2500}, clients: 4, work: time.Millisecond, holders: 1,
 	},
@@ -44,12 +43,12 @@ var experiments = []experiment{
 		rates:    []float64{500, 2000, 6000}, clients: 1, work: time.Millisecond,
 	},
 	{
-		Title: "Limiter, 2,000 per second", rivals: true,
+		Title:    "Limiter, 2,000 per second",
 		subjects: limiterSubjects(200, 100*time.Millisecond),
 		rates:    []float64{500, 1500, 3000, 6000}, clients: 1,
 	},
 	{
-		Title: "Limiter, 5,000 per second, after a blip", rivals: true,
+		Title:    "Limiter, 5,000 per second, after a blip",
 		subjects: limiterSubjects(2000, blipLength),
 		rates:    []float64{500, 1500, 3000}, clients: 1, blip: shortBlip,
 	},

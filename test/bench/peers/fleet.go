@@ -21,6 +21,8 @@ const (
 	minWindow      = 2 * time.Second
 	turnsPerWindow = 3
 	recoveryWindow = time.Second
+	// fleetsOnPage selects the rows of docs/benchmarks.md.
+	fleetsOnPage = "^lock/"
 )
 
 // fleetWorkload is one primitive of one library, which all clients of a fleet acquire in a loop.
@@ -36,12 +38,11 @@ type fleetWorkload struct {
 // fleetGroup is the workloads of one table.
 type fleetGroup struct {
 	title     string
-	rivals    bool // the first workload is holdfast's, and the rest are those of other libraries
 	workloads []fleetWorkload
 }
 
 var fleetGroups = []fleetGroup{
-	{title: "Lock, 10 ms of work", rivals: true, workloads: lockWorkloads("holdfast", "redsync", "redislock", "rueidislock")},
+	{title: "Lock, 10 ms of work", workloads: lockWorkloads("holdfast", "redsync", "redislock", "rueidislock")},
 	{title: "holdfast's other primitives", workloads: []fleetWorkload{
 		lockWorkload("write", "write lock", writeSubject),
 		lockWorkload("fair", "fair lock", fairSubject),
@@ -91,17 +92,18 @@ func (w fleetWorkload) window(clients int) time.Duration {
 type fleetPlan struct {
 	groups   []fleetGroup
 	recovery bool
-	Clients  []int
-	Window   time.Duration // zero means that each workload chooses
+	clients  []int
+	rounds   int
+	window   time.Duration // zero means that each workload chooses
 }
 
-// planFleets returns the plan for the flags -run, -clients and -time.
-func planFleets(run, clients string, window time.Duration) (fleetPlan, error) {
+// planFleets returns the plan for the flags -run, -clients, -rounds and -time.
+func planFleets(run, clients string, rounds int, window time.Duration) (fleetPlan, error) {
 	chosen, err := regexp.Compile(run)
 	if err != nil {
 		return fleetPlan{}, fmt.Errorf("-run: %w", err)
 	}
-	p := fleetPlan{recovery: chosen.MatchString("recovery"), Window: window}
+	p := fleetPlan{recovery: chosen.MatchString("recovery"), rounds: rounds, window: window}
 	var ids []string
 	for _, g := range fleetGroups {
 		var kept []fleetWorkload
@@ -112,8 +114,7 @@ func planFleets(run, clients string, window time.Duration) (fleetPlan, error) {
 			}
 		}
 		if len(kept) > 0 {
-			rivals := g.rivals && len(kept) > 1 && kept[0].id == g.workloads[0].id
-			p.groups = append(p.groups, fleetGroup{title: g.title, rivals: rivals, workloads: kept})
+			p.groups = append(p.groups, fleetGroup{title: g.title, workloads: kept})
 		}
 	}
 	if len(p.groups) == 0 && !p.recovery {
@@ -124,9 +125,9 @@ func planFleets(run, clients string, window time.Duration) (fleetPlan, error) {
 		if err != nil || n < 1 {
 			return fleetPlan{}, fmt.Errorf("-clients %q: use positive numbers with commas between them, such as 10,100", clients)
 		}
-		p.Clients = append(p.Clients, n)
+		p.clients = append(p.clients, n)
 	}
-	slices.Sort(p.Clients)
+	slices.Sort(p.clients)
 	return p, nil
 }
 
@@ -137,49 +138,45 @@ func compareFleets(ctx context.Context, plan fleetPlan, out string) error {
 		return err
 	}
 	defer stop()
-	p := fleetPage{fleetPlan: plan}
+	p := fleetPage{Rounds: plan.rounds}
 	if p.Server, err = serverVersion(ctx, srv.Addr()); err != nil {
 		return err
 	}
 	for _, g := range plan.groups {
-		table, err := measureFleets(ctx, srv.Addr(), g, plan)
+		table, err := measureFleets(ctx, &p.Control, srv.Addr(), g, plan)
 		if err != nil {
 			return err
 		}
 		p.Tables = append(p.Tables, table)
 	}
 	if plan.recovery {
-		recovery, err := measurePanel(ctx, fleetRecovery, loadJob{Server: srv.Addr(), Link: srv.Addr(), Window: recoveryWindow})
+		recovery, err := measurePanel(ctx, &p.Control, fleetRecovery, plan.rounds, loadJob{Server: srv.Addr(), Link: srv.Addr(), Window: recoveryWindow})
 		if err != nil {
 			return err
 		}
 		p.Recovery = recovery.Curves
 	}
-	text, err := p.markdown()
-	if err != nil {
-		return err
-	}
-	if out == "" {
-		_, err = os.Stdout.Write(text)
-		return err
-	}
-	return fleetSection.write(out, text, fleetChart(p.Tables))
+	return fleetSection.publish(out, fleetText, p)
 }
 
-// measureFleets runs a job for each number of clients and each workload of a group. The workloads alternate.
-func measureFleets(ctx context.Context, addr string, g fleetGroup, plan fleetPlan) (fleetTable, error) {
-	results := make([][]figures, len(plan.Clients))
-	for i, clients := range plan.Clients {
-		for _, w := range g.workloads {
-			j := fleetJob{Workload: w.id, Clients: clients, Addr: addr, Window: cmp.Or(plan.Window, w.window(clients))}
-			f, err := inChild[figures](ctx, fleetJobEnv, j)
-			if err != nil {
-				return fleetTable{}, fmt.Errorf("%s, %d clients: %w", w.id, clients, err)
+// measureFleets runs a job for each number of clients, round and workload of a group. The workloads alternate.
+func measureFleets(ctx context.Context, c *control, addr string, g fleetGroup, plan fleetPlan) (fleetTable, error) {
+	results := make([][][]figures, len(plan.clients))
+	for i, clients := range plan.clients {
+		results[i] = make([][]figures, len(g.workloads))
+		for range plan.rounds {
+			for k, w := range g.workloads {
+				j := fleetJob{Workload: w.id, Clients: clients, Addr: addr, Window: cmp.Or(plan.window, w.window(clients))}
+				id := fmt.Sprintf("%s, %d clients", w.id, clients)
+				f, err := c.undisturbed(id, func() (figures, error) { return inChild[figures](ctx, fleetJobEnv, j) })
+				if err != nil {
+					return fleetTable{}, err
+				}
+				fmt.Fprintf(os.Stderr, "%s: share %.2f, %.1f commands per grant, largest share %.1f, Redis CPU %.0f %%\n",
+					id, f[workShare], f[grantCommands], f[largestShare], f[serverCPU])
+				results[i][k] = append(results[i][k], f)
 			}
-			fmt.Fprintf(os.Stderr, "%s, %d clients, %v: share %.2f, %.1f commands per grant, largest share %.1f, Redis CPU %.0f %%\n",
-				w.id, clients, j.Window, f[workShare], f[grantCommands], f[largestShare], f[serverCPU])
-			results[i] = append(results[i], f)
 		}
 	}
-	return newFleetTable(g, plan.Clients, results), nil
+	return newFleetTable(g, plan.clients, results), nil
 }

@@ -2,11 +2,7 @@ package main
 
 import (
 	"context"
-	"encoding/xml"
 	"errors"
-	"os"
-	"path/filepath"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -89,20 +85,15 @@ func TestUsageOmitsCommandsInsideScripts(t *testing.T) {
 }
 
 func TestFleetFlagsSelect(t *testing.T) {
-	p, err := planFleets("holdfast|redsync|fair", "100, 10", 0)
+	p, err := planFleets("holdfast|redsync|fair", "100, 10", 1, 0)
 	require.NoError(t, err)
-	require.Equal(t, []int{10, 100}, p.Clients)
+	require.Equal(t, []int{10, 100}, p.clients)
 	require.False(t, p.recovery)
 	require.Len(t, p.groups[0].workloads, 2)
-	require.True(t, p.groups[0].rivals)
 	require.Len(t, p.groups[1].workloads, 1)
 
-	p, err = planFleets("lock/r", "10", 0)
-	require.NoError(t, err)
-	require.False(t, p.groups[0].rivals, "holdfast isn't among them")
-
 	for _, bad := range [][3]string{{"nothing", "10", "lock/redsync"}, {"(", "10", "-run"}, {"", "0", "-clients"}, {"", "10,", "-clients"}} {
-		_, err := planFleets(bad[0], bad[1], 0)
+		_, err := planFleets(bad[0], bad[1], 1, 0)
 		require.ErrorContains(t, err, bad[2])
 	}
 }
@@ -118,47 +109,27 @@ func TestWindowAllowsThreeTurnsForEachClient(t *testing.T) {
 	}
 }
 
-func TestFleetSectionNamesTheLibraryAhead(t *testing.T) {
-	of := func(share, commands, largest float64) figures {
-		return figures{workShare: share, grantCommands: commands, largestShare: largest}
+func TestFleetSectionHasMediansAndRanges(t *testing.T) {
+	shares := func(rounds ...float64) (all []figures) {
+		for _, share := range rounds {
+			all = append(all, figures{workShare: share})
+		}
+		return all
 	}
-	tables := []fleetTable{newFleetTable(fleetGroups[0], []int{500}, [][]figures{
-		{of(0.3, 4, 2), of(0.6, 75, 2.1), of(0.9, 50, 9), of(0.1, 500, 3)},
-	})}
-	text, err := fleetPage{Tables: tables}.markdown()
+	table := newFleetTable(fleetGroups[0], []int{500}, [][][]figures{{shares(0.5, 0.1, 0.3), shares(0.6), shares(0.9), shares(0.1)}})
+	text, err := render(fleetText, fleetPage{Tables: []fleetTable{table}})
 	require.NoError(t, err)
-	require.Contains(t, string(text), `| figure | clients | holdfast | redsync | redislock | rueidislock | ahead |
-|---|--:|--:|--:|--:|--:|---|
-| share of what the work allows | 500 | 0.3 | 0.6 | 0.9 | 0.1 | redislock: 3.0 times |
-| commands per grant | 500 | 4 | 75 | 50 | 500 | holdfast: 12.5 times |
-| largest share of one client | 500 | 2 | 2.1 | 9 | 3 | none |
-| Redis CPU, % | 500 | 0 | 0 | 0 | 0 | none |
+	require.Contains(t, string(text), `| figure | clients | holdfast | redsync | redislock | rueidislock |
+|---|--:|--:|--:|--:|--:|
+| share of what the work allows | 500 | 0.3 (0.1–0.5) | 0.6 | 0.9 | 0.1 |
 `)
-	chart := fleetChart(tables)
-	require.NotContains(t, string(chart), "NaN")
-	require.NoError(t, xml.Unmarshal(chart, new(struct{})))
 }
 
-func TestFleetSectionIsAddedAndKept(t *testing.T) {
+func TestFleetSectionIsWritten(t *testing.T) {
 	redistest.Long(t)
-	dir := t.TempDir()
-	read := func(name string) string {
-		text, err := os.ReadFile(filepath.Join(dir, name))
-		require.NoError(t, err)
-		return string(text)
-	}
-	empty, err := page{Contestants: contestants}.markdown()
-	require.NoError(t, err)
-	require.NoError(t, writePage(dir, empty, nil))
-	plan, err := planFleets("lock/holdfast", "3", time.Second)
+	dir, read := copyOfPage(t)
+	plan, err := planFleets("lock/holdfast", "3", 1, time.Second)
 	require.NoError(t, err)
 	require.NoError(t, compareFleets(t.Context(), plan, dir))
-	text := read(pageFile)
-	require.Contains(t, text, "| commands per grant | 3 |")
-	require.Contains(t, read("benchmarks-fleet.svg"), "3 clients")
-
-	require.NoError(t, fleetSection.write(dir, fleetSection.pattern().FindSubmatch([]byte(text))[1], nil))
-	require.NoError(t, writePage(dir, empty, nil))
-	require.Equal(t, text, read(pageFile))
-	require.Equal(t, 1, strings.Count(text, "## Fleets"))
+	require.Contains(t, read(), "| commands per grant | 3 |")
 }

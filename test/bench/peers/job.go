@@ -34,7 +34,7 @@ func (j job) do() (figures, error) {
 		return nil, err
 	}
 	w := workloads[j.Workload]
-	c := w.contestants()[j.Contestant]
+	c := w.contestants[j.Contestant]
 	open := c.open
 	if w.isFree && c.openWhole != nil {
 		open = c.openWhole
@@ -48,7 +48,7 @@ func (j job) do() (figures, error) {
 		defer client.Close()
 		locks[i] = lock
 	}
-	if _, err := w.run(ctx, w, locks, "warm-up", j.Time/10); err != nil { // connects and loads scripts
+	if _, err := w.run(ctx, w, locks, "warm-up", j.Time/3); err != nil { // connects and loads scripts
 		return nil, fmt.Errorf("warm-up: %w", err)
 	}
 	if err := server.ConfigResetStat(ctx).Err(); err != nil {

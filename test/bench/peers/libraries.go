@@ -21,24 +21,26 @@ import (
 // lockFunc blocks until it acquires a lock or ctx is done, and returns the unlock function.
 type lockFunc func(ctx context.Context, name string) (unlock func(context.Context) error, err error)
 
-// contestant is a library with its settings.
+// ours is the name of holdfast's contestants.
+const ours = "holdfast"
+
+// contestant is a library with its settings, which the package comment lists.
 type contestant struct {
-	Name     string
-	Module   string
-	Settings string // in Markdown
-	sends    string // a command that it sends besides scripts and subscriptions
-	open     opener
+	Name   string
+	Module string
+	sends  string // a command that it sends besides scripts and subscriptions
+	open   opener
 	// openWhole, unless it is nil, is for a library that has a shorter way to lock and unlock with one context. Its lockFunc does both.
 	openWhole opener
 }
 
 type opener = func(addr string) (lockFunc, io.Closer, error)
 
-// permitDuel compares a permit with the simplest lock, because no other library has permits.
-var permitDuel = duel{"A permit of `WithLimit(3)`, beside a lock", []contestant{
-	{Name: "holdfast", open: openUse(doWithPermit)},
-	{Name: "redislock", open: openRedislock(time.Second)},
-}}
+// permitContestants compare a permit with the simplest lock, because no other library has permits.
+var permitContestants = []contestant{
+	{Name: ours, open: openUse(doWithPermit)},
+	{Name: "redislock", Module: "github.com/bsm/redislock", open: openRedislock(time.Second)},
+}
 
 // openUse returns an opener whose lockFunc calls use, and so has done it all.
 func openUse(use func(context.Context, *holdfast.Client, string) error, opts ...holdfast.Option) opener {
@@ -64,52 +66,40 @@ const lease = 30 * time.Second // where there is no default
 
 // contestants are in page order: holdfast first, and the hand-written loop last.
 var contestants = []contestant{
+	{Name: ours, open: openHoldfast, openWhole: openUse(doWithLock)},
 	{
-		Name:      "holdfast",
-		Module:    "github.com/holdfast-go/holdfast",
-		Settings:  "`holdfast.Open(url)` with defaults: waiters are notified; the lease of 30 s is renewed",
-		open:      openHoldfast,
-		openWhole: openUse(doWithLock),
+		Name:   "redsync",
+		Module: "github.com/go-redsync/redsync/v4",
+		sends:  "set",
+		open:   openRedsync(),
 	},
 	{
-		Name:     "redsync",
-		Module:   "github.com/go-redsync/redsync/v4",
-		Settings: "`NewMutex(name, WithTries(math.MaxInt))`, otherwise defaults: waiters retry after 50 to 250 ms; the lease is 8 s",
-		sends:    "set",
-		open:     openRedsync(),
+		Name:   "redsync, 5 ms",
+		Module: "github.com/go-redsync/redsync/v4",
+		sends:  "set",
+		open:   openRedsync(redsync.WithRetryDelay(5 * time.Millisecond)),
 	},
 	{
-		Name:     "redsync, 5 ms",
-		Module:   "github.com/go-redsync/redsync/v4",
-		Settings: "the same with `WithRetryDelay(5*time.Millisecond)`",
-		sends:    "set",
-		open:     openRedsync(redsync.WithRetryDelay(5 * time.Millisecond)),
+		Name:   "redislock",
+		Module: "github.com/bsm/redislock",
+		open:   openRedislock(100 * time.Millisecond),
 	},
 	{
-		Name:     "redislock",
-		Module:   "github.com/bsm/redislock",
-		Settings: "`Obtain` with `LinearBackoff(100*time.Millisecond)`, as in its example: waiters retry after 100 ms; a lease of 30 s",
-		open:     openRedislock(100 * time.Millisecond),
-	},
-	{
-		Name:     "redislock, 5 ms",
-		Module:   "github.com/bsm/redislock",
-		Settings: "the same with `LinearBackoff(5*time.Millisecond)`",
-		open:     openRedislock(5 * time.Millisecond),
+		Name:   "redislock, 5 ms",
+		Module: "github.com/bsm/redislock",
+		open:   openRedislock(5 * time.Millisecond),
 	},
 	{
 		Name:      "rueidislock",
 		Module:    "github.com/redis/rueidis",
-		Settings:  "`KeyMajority: 1` and `NoLoopTracking`, as it advises for one server, and 1 s for a reply (`TryNextAfter`): waiters are notified; the lease of 5 s is renewed",
 		open:      openRueidislock,
 		openWhole: openWholeRueidislock,
 	},
 	{
-		Name:     "bare loop",
-		Module:   "github.com/redis/go-redis/v9",
-		Settings: "`SetNX` in a loop without backoff, and a script that deletes the key if the caller still owns it",
-		sends:    "set",
-		open:     openLoop,
+		Name:   "bare loop",
+		Module: "github.com/redis/go-redis/v9",
+		sends:  "set",
+		open:   openLoop,
 	},
 }
 

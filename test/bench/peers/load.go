@@ -26,8 +26,8 @@ const (
 	recoveryTime = time.Second // from the end of the blip to the measuring window
 )
 
-// compareUnderLoad measures the experiments and writes the page's section on load.
-func compareUnderLoad(ctx context.Context, chosen []experiment, window time.Duration, out string) error {
+// compareUnderLoad measures the experiments and writes the page's section on a busy name.
+func compareUnderLoad(ctx context.Context, plan loadPlan, out string) error {
 	srv, stop, err := redistest.StartMain()
 	if err != nil {
 		return err
@@ -40,28 +40,21 @@ func compareUnderLoad(ctx context.Context, chosen []experiment, window time.Dura
 	defer link.Close()
 	link.SetLatency(linkDelay, linkDelay)
 
-	p := loadPage{Time: window}
+	p := loadPage{Rounds: plan.rounds}
 	if p.Server, err = serverVersion(ctx, srv.Addr()); err != nil {
 		return err
 	}
 	if p.RoundTrip, err = roundTrip(ctx, link.Addr()); err != nil {
 		return err
 	}
-	for _, e := range chosen {
-		measured, err := measurePanel(ctx, e, loadJob{Server: srv.Addr(), Link: link.Addr(), Window: window})
+	for _, e := range plan.experiments {
+		measured, err := measurePanel(ctx, &p.Control, e, plan.rounds, loadJob{Server: srv.Addr(), Link: link.Addr(), Window: plan.window})
 		if err != nil {
 			return err
 		}
 		p.Panels = append(p.Panels, measured)
 	}
-	text, err := p.markdown()
-	if err != nil {
-		return err
-	}
-	if out == "" {
-		return printTables(os.Stdout, text)
-	}
-	return loadSection.write(out, text, loadChart(p.Panels))
+	return loadSection.publish(out, loadText, p)
 }
 
 // roundTrip returns the median time of a PING, in milliseconds.
@@ -79,18 +72,27 @@ func roundTrip(ctx context.Context, addr string) (float64, error) {
 	return median(times), nil
 }
 
-// measurePanel runs a job for each rate and subject of an experiment. The subjects alternate.
-func measurePanel(ctx context.Context, e experiment, j loadJob) (panel, error) {
-	p := panel{experiment: e, Curves: make([]curve, len(e.subjects))}
-	for _, rate := range e.rates {
-		for i, s := range e.subjects {
-			j.Experiment, j.Subject, j.Rate = e.Title, s.name, rate
-			result, err := inChild[load.Result](ctx, loadJobEnv, j)
-			if err != nil {
-				return p, fmt.Errorf("%s, %s, %v a second: %w", e.Title, s.name, rate, err)
+// measurePanel runs a job for each round, rate and subject of an experiment. The subjects alternate.
+func measurePanel(ctx context.Context, c *control, e experiment, rounds int, j loadJob) (panel, error) {
+	p := panel{experiment: e}
+	for _, s := range e.subjects {
+		p.Curves = append(p.Curves, curve{s.name, make([]point, len(e.rates))})
+	}
+	for range rounds {
+		for r, rate := range e.rates {
+			for _, s := range p.Curves {
+				j.Experiment, j.Subject, j.Rate = e.Title, s.Name, rate
+				id := fmt.Sprintf("%s, %s, %v a second", e.Title, s.Name, rate)
+				result, err := c.undisturbed(id, func() (load.Result, error) { return inChild[load.Result](ctx, loadJobEnv, j) })
+				if err != nil {
+					return p, err
+				}
+				fmt.Fprintf(os.Stderr, "%s: %v\n", id, result)
+				s.Points[r] = point{result.Offered, append(s.Points[r].Served, result.Served)}
+				if result.Served > 0 {
+					p.workTimes = append(p.workTimes, ms(result.Work))
+				}
 			}
-			fmt.Fprintf(os.Stderr, "%s, %s: %v\n", e.Title, s.name, result)
-			p.Curves[i] = curve{Name: s.name, Results: append(p.Curves[i].Results, result)}
 		}
 	}
 	return p, nil

@@ -4,32 +4,25 @@ import (
 	_ "embed"
 	"slices"
 	"time"
-
-	"github.com/holdfast-go/holdfast/internal/testkit/load"
 )
 
 //go:embed load.md.tmpl
 var loadText string
 
-// loadPage is what the template of the section on load reads.
+// loadPage is what the template of the section on a busy name reads.
 type loadPage struct {
 	page
 	Panels    []panel
+	Rounds    int
 	RoundTrip float64 // in milliseconds
 }
-
-func (p loadPage) markdown() ([]byte, error) { return render(loadText, p) }
 
 // ShortWork returns how many milliseconds a sleep of 1 ms took: the median of the runs that served any.
 func (p loadPage) ShortWork() float64 {
 	var times []float64
 	for _, panel := range p.Panels {
-		for _, c := range panel.Curves {
-			for _, r := range c.Results {
-				if panel.work == time.Millisecond && r.Served > 0 {
-					times = append(times, r.Work.Seconds()*1000)
-				}
-			}
+		if panel.work == time.Millisecond {
+			times = append(times, panel.workTimes...)
 		}
 	}
 	if len(times) == 0 {
@@ -41,18 +34,28 @@ func (p loadPage) ShortWork() float64 {
 // panel is an experiment with its results.
 type panel struct {
 	experiment
-	Curves []curve // one for each subject
+	Curves    []curve   // one for each subject
+	workTimes []float64 // in milliseconds, of each run that served any request
 }
 
 // curve is the results of one subject, by rising rate.
 type curve struct {
-	Name    string
-	Results []load.Result
+	Name   string
+	Points []point
 }
+
+// point is the requests per second of one subject at one rate. All rounds have the same arrivals.
+type point struct {
+	Offered float64
+	Served  series
+}
+
+// Share returns the share that the median round has served.
+func (p point) Share() float64 { return median(p.Served) / p.Offered }
 
 // Offered returns the offered rates. All subjects get the same arrivals.
 func (p panel) Offered() (rates []float64) {
-	for _, r := range p.Curves[0].Results {
+	for _, r := range p.Curves[0].Points {
 		rates = append(rates, r.Offered)
 	}
 	return rates
@@ -64,23 +67,6 @@ func (p panel) MostOffered() float64 { return slices.Max(p.Offered()) }
 // ServesAll reports whether every subject served every request, so that a table would only repeat the offered rates.
 func (p panel) ServesAll() bool {
 	return !slices.ContainsFunc(p.Curves, func(c curve) bool {
-		return slices.ContainsFunc(c.Results, func(r load.Result) bool { return r.Served < r.Offered })
+		return slices.ContainsFunc(c.Points, func(r point) bool { return slices.Min(r.Served) < r.Offered })
 	})
-}
-
-// Ahead reports for each rate whether holdfast or the best other library is ahead. It is empty without rivals.
-func (p panel) Ahead() (cells []string) {
-	if !p.rivals {
-		return nil
-	}
-	for i, ours := range p.Curves[0].Results {
-		rival := p.Curves[1]
-		for _, c := range p.Curves[2:] {
-			if c.Results[i].Served > rival.Results[i].Served {
-				rival = c
-			}
-		}
-		cells = append(cells, leader(ours.Served/rival.Results[i].Served, singleRunLead, rival.Name))
-	}
-	return cells
 }

@@ -10,21 +10,25 @@ import (
 	"time"
 )
 
+// loadOnPage selects the rows of docs/benchmarks.md.
+const loadOnPage = `^names/(usual|2ms|replica-\d+|cluster|overload-\d+)/|^Lock, `
+
 // loadPlan is what -load measures, in two sections of the page.
 type loadPlan struct {
 	names       []namesJob
 	experiments []experiment
+	rounds      int           // of the experiments
 	window      time.Duration // of the experiments
 }
 
 // planLoad selects the rows that match run. A zero window means the defaults. Unless profiles is empty, each namesJob
 // writes a CPU profile into that folder.
-func planLoad(run string, window time.Duration, profiles string) (loadPlan, error) {
+func planLoad(run string, rounds int, window time.Duration, profiles string) (loadPlan, error) {
 	selects, err := regexp.Compile(run)
 	if err != nil {
 		return loadPlan{}, fmt.Errorf("-run: %w", err)
 	}
-	plan := loadPlan{window: cmp.Or(window, time.Second)}
+	plan := loadPlan{rounds: rounds, window: cmp.Or(window, time.Second)}
 	for i, s := range scenarios {
 		for e := range s.entrants {
 			j := namesJob{Scenario: i, Entrant: e, Plan: s.plan(window)}
@@ -37,7 +41,6 @@ func planLoad(run string, window time.Duration, profiles string) (loadPlan, erro
 	for _, e := range experiments {
 		chosen := slices.DeleteFunc(slices.Clone(e.subjects), func(s subject) bool { return !selects.MatchString(e.Title + "/" + s.name) })
 		if len(chosen) > 0 {
-			e.rivals = e.rivals && len(chosen) > 1 && chosen[0].name == e.subjects[0].name
 			e.subjects = chosen
 			plan.experiments = append(plan.experiments, e)
 		}
@@ -61,5 +64,5 @@ func (p loadPlan) compare(ctx context.Context, out string) error {
 	if len(p.experiments) == 0 {
 		return nil
 	}
-	return compareUnderLoad(ctx, p.experiments, p.window, out)
+	return compareUnderLoad(ctx, p, out)
 }

@@ -1,13 +1,7 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/xml"
-	"errors"
-	"io"
-	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -53,72 +47,25 @@ func TestEverySubjectServesExceptInABlip(t *testing.T) {
 	}
 }
 
-func TestBothTargetsKeepEachOthersSection(t *testing.T) {
-	dir := t.TempDir()
-	read := func(name string) string {
-		text, err := os.ReadFile(filepath.Join(dir, name))
-		require.NoError(t, err)
-		return string(text)
-	}
-	writePeers := func(server string) {
-		text, err := page{Contestants: contestants, Server: server}.markdown()
-		require.NoError(t, err)
-		require.NoError(t, writePage(dir, text, nil))
-	}
-	writePeers("first server")
-	require.NoError(t, loadSection.write(dir, []byte("outdated figures\n"), nil))
-
+func TestBusyNameIsMeasuredInRounds(t *testing.T) {
 	e, err := experimentCalled("Limiter, 2,000 per second")
 	require.NoError(t, err)
 	e.rates = []float64{200}
-	require.NoError(t, compareUnderLoad(t.Context(), []experiment{e}, 100*time.Millisecond, dir))
-	text := read(pageFile)
-	require.Contains(t, text, "first server")
-	require.NotContains(t, text, "outdated figures")
-	require.Contains(t, text, "**Limiter, 2,000 per second")
-	require.Contains(t, read("benchmarks-load.svg"), "redis_rate")
-
-	writePeers("second server")
-	require.Contains(t, read(pageFile), "second server")
-	require.Equal(t, loadSection.pattern().FindString(text), loadSection.pattern().FindString(read(pageFile)))
-
-	require.NoError(t, os.WriteFile(filepath.Join(dir, pageFile), []byte("another page"), 0o644))
-	require.ErrorContains(t, loadSection.write(dir, nil, nil), "no markers")
+	dir, read := copyOfPage(t)
+	require.NoError(t, compareUnderLoad(t.Context(), loadPlan{experiments: []experiment{e}, rounds: 2, window: 100 * time.Millisecond}, dir))
+	require.Regexp(t, `(?s)\*\*Limiter, 2,000 per second.*redis_rate.*range of 2 runs\. The control repeated \d of 4 runs`, read())
 }
 
-func TestLoadSectionNamesTheLibraryAhead(t *testing.T) {
-	curveOf := func(name string, served ...float64) curve {
-		c := curve{Name: name}
-		for i, s := range served {
-			c.Results = append(c.Results, load.Result{Offered: 1000 * float64(i+1), Served: s})
-		}
-		return c
-	}
-	panels := []panel{
-		{experiment{Title: "a < b", rivals: true}, []curve{
-			curveOf("holdfast", 1000, 900, 100, 0, 0), curveOf("one", 950, 300, 10, 5, 0), curveOf("two", 1, 1, 250, 0, 0),
-		}},
-		{experiment{Title: "nothing served"}, []curve{curveOf("alone", 0)}},
-		{experiment{Title: "easy"}, []curve{curveOf("alone", 1000, 2000)}},
-	}
-	text, err := loadPage{Panels: panels}.markdown()
+func TestLoadSectionHasMediansAndRanges(t *testing.T) {
+	text, err := render(loadText, loadPage{Panels: []panel{
+		{Title: "hard", Curves: []curve{{"holdfast", []point{{1000, series{1000, 1000, 1000}}, {2000, series{900, 0, 700}}}}}},
+		{Title: "easy", Curves: []curve{{"alone", []point{{1000, series{1000}}, {2000, series{2000}}}}}},
+	}})
 	require.NoError(t, err)
-	require.Contains(t, string(text), `| offered | 1,000 | 2,000 | 3,000 | 4,000 | 5,000 |
-|---|--:|--:|--:|--:|--:|
-| holdfast | 1,000 | 900 | 100 | 0 | 0 |
-| one | 950 | 300 | 10 | 5 | 0 |
-| two | 1 | 1 | 250 | 0 | 0 |
-| ahead | none | holdfast: 3.0 times | two: 2.5 times | one | none |
-`)
-	require.Contains(t, string(text), "| alone | 0 |\n\n**easy:** all requests were served, up to 2,000 per second (alone).\n\n###")
+	require.Contains(t, string(text), `| offered | 1,000 | 2,000 |
+|---|--:|--:|
+| holdfast | 1,000 | 700 (0–900) |
 
-	chart := loadChart(panels)
-	require.NotContains(t, string(chart), "NaN")
-	for d := xml.NewDecoder(bytes.NewReader(chart)); ; {
-		_, err := d.Token()
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		require.NoError(t, err)
-	}
+**easy:** all requests were served, up to 2,000 per second (alone).
+`)
 }

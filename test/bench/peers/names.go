@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	_ "embed"
 	"errors"
@@ -20,30 +19,19 @@ type namesPage struct {
 	Runs []namesRow
 }
 
-// Lateness returns the greatest Lateness of any run.
-func (p namesPage) Lateness() (worst float64) {
-	for _, r := range p.Runs {
-		worst = max(worst, r.Lateness)
-	}
-	return worst
-}
-
 // namesRow is the result of a namesJob, with what the relays saw.
 type namesRow struct {
 	namesResult
 	Title, Name, Server string
-	RoundTrip           float64 // of an idle relay, in milliseconds
-	Lateness            float64 // the mean time by which the worst relay exceeded its delay, in milliseconds
-	RelayLoad           float64 // the share of one processor that all relays used
 	Connections         int
 }
 
-// Latency formats a time in milliseconds and in round trips.
+// Latency formats a time of the served requests.
 func (r namesRow) Latency(millis float64) string {
 	if r.Served == 0 {
 		return "-"
 	}
-	return fmt.Sprintf("%s (%.2f)", number(millis), millis/r.RoundTrip)
+	return number(millis)
 }
 
 // compareNames runs the jobs and writes the page's section on a new name for each request.
@@ -52,25 +40,17 @@ func compareNames(ctx context.Context, jobs []namesJob, out string) error {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	var p namesPage
 	for _, j := range jobs {
-		r, err := j.run(ctx)
+		r, err := p.Control.undisturbed(j.id(), func() (namesRow, error) { return j.run(ctx) })
 		if err != nil {
-			return fmt.Errorf("%s: %w", j.id(), err)
+			return err
 		}
-		fmt.Fprintf(os.Stderr, "%s: served %.0f of %.0f a second, median %.2f ms; round trip %.2f ms, relay %.2f ms late on %.0f%% of a processor\n",
-			j.id(), r.Served, r.Offered, r.Median, r.RoundTrip, r.Lateness, 100*r.RelayLoad)
+		fmt.Fprintf(os.Stderr, "%s: served %.0f of %.0f a second, median %.2f ms\n", j.id(), r.Served, r.Offered, r.Median)
 		if r.Failed > 0 {
 			fmt.Fprintf(os.Stderr, "%s: first error: %s\n", j.id(), r.FirstFailure)
 		}
-		p.Runs, p.Server, p.Time = append(p.Runs, r), r.Server, min(cmp.Or(p.Time, j.Plan.Window), j.Plan.Window)
+		p.Runs, p.Server = append(p.Runs, r), r.Server
 	}
-	text, err := render(namesText, p)
-	if err != nil {
-		return err
-	}
-	if out == "" {
-		return printTables(os.Stdout, text)
-	}
-	return namesSection.write(out, text, nil)
+	return namesSection.publish(out, namesText, p)
 }
 
 // run runs the job in a new process, on a new deployment.
@@ -85,7 +65,6 @@ func (j namesJob) run(ctx context.Context) (namesRow, error) {
 	err = errors.Join(err, d.Close())
 	for _, link := range d.relays {
 		r.Connections += link.mostOpen
-		r.Lateness = max(r.Lateness, ms(link.replies.late)/float64(max(1, link.replies.delivered)))
 	}
 	return r, err
 }
@@ -100,18 +79,6 @@ func (j namesJob) runOn(ctx context.Context, d *deployment) (r namesRow, err err
 	if r.Server, err = serverVersion(ctx, j.Primaries[0]); err != nil {
 		return r, err
 	}
-	if r.RoundTrip, err = roundTrip(ctx, j.Relay); err != nil {
-		return r, err
-	}
-	start := time.Now()
-	before, err := cpuUsed(ctx)
-	if err != nil {
-		return r, err
-	}
-	if r.namesResult, err = inChild[namesResult](ctx, namesJobEnv, j); err != nil {
-		return r, err
-	}
-	after, err := cpuUsed(ctx)
-	r.RelayLoad = (after[clientCPU] - before[clientCPU]) / float64(time.Since(start).Microseconds())
+	r.namesResult, err = inChild[namesResult](ctx, namesJobEnv, j)
 	return r, err
 }

@@ -92,36 +92,27 @@ func TestSlowRelayChargesForScriptsAndSet(t *testing.T) {
 }
 
 func TestLoadFlagsSelect(t *testing.T) {
-	plan, err := planLoad("cluster/holdfast|four clients/red", 0, "")
+	plan, err := planLoad("cluster/holdfast|four clients/red", 1, 0, "")
 	require.NoError(t, err)
 	require.Len(t, plan.names, 1)
 	require.Equal(t, "names/cluster/holdfast", plan.names[0].id())
 	require.Len(t, plan.experiments, 1)
 	require.Len(t, plan.experiments[0].subjects, 2)
-	require.False(t, plan.experiments[0].rivals, "holdfast isn't selected")
 
 	for run, want := range map[string]string{"no such row": "selects nothing", "(": "-run", "four clients": "-profile"} {
-		_, err := planLoad(run, 0, t.TempDir())
+		_, err := planLoad(run, 1, 0, t.TempDir())
 		require.ErrorContains(t, err, want)
 	}
 }
 
-func TestNamesSectionComesFirstAndIsKept(t *testing.T) {
-	dir := t.TempDir()
-	text, err := page{Contestants: contestants}.markdown()
-	require.NoError(t, err)
-	require.NoError(t, writePage(dir, text, nil))
-	plan, err := planLoad("names/2ms/holdfast", 100*time.Millisecond, dir)
+func TestNamesSectionIsWrittenWithItsProfile(t *testing.T) {
+	dir, read := copyOfPage(t)
+	plan, err := planLoad("names/2ms/holdfast", 1, 100*time.Millisecond, dir)
 	require.NoError(t, err)
 	plan.names[0].Plan.Rate = 100
 	require.NoError(t, plan.compare(t.Context(), dir))
-	require.NoError(t, writePage(dir, text, nil))
 
-	text, err = os.ReadFile(filepath.Join(dir, pageFile))
-	require.NoError(t, err)
-	var tables strings.Builder
-	require.NoError(t, printTables(&tables, text))
-	require.Regexp(t, `^\| Redis \|.*\n.*\n\| 2 ms away \| holdfast \|.* [1-9]\d* \|\n\n\| work \|`, tables.String())
+	require.Regexp(t, `\| Redis \|.*\n.*\n\| 2 ms away \| holdfast \|.* [1-9]\d* \|\n\n`, read())
 	profile, err := os.ReadFile(filepath.Join(dir, "names-2ms-holdfast.pprof"))
 	require.NoError(t, err)
 	require.NotEmpty(t, profile)

@@ -22,22 +22,10 @@ const (
 	perHour = 2000
 )
 
-var quotaDuel = duel{"A rate limit for each customer, with every call within its limit", quotaContestants}
-
 // quotaContestants are the rate limiters. Their lockFunc is one call of Allow, and returns no unlock function.
 var quotaContestants = []contestant{
-	{
-		Name:     "rquota",
-		Module:   "github.com/holdfast-go/holdfast",
-		Settings: "`Quota(name, Rate(\"hour\", 2000, time.Hour)).Allow`",
-		open:     openQuota,
-	},
-	{
-		Name:     "redis_rate",
-		Module:   "github.com/go-redis/redis_rate/v10",
-		Settings: "`Allow(ctx, name, PerHour(2000))`, with a connection for each goroutine",
-		open:     openRedisRate,
-	},
+	{Name: ours, open: openQuota},
+	{Name: "redis_rate", Module: "github.com/go-redis/redis_rate/v10", open: openRedisRate},
 }
 
 var errRefused = errors.New("a call within the limit was refused")

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"regexp"
 	"runtime"
 	"slices"
@@ -16,7 +15,11 @@ import (
 	"github.com/holdfast-go/holdfast/integration/redisson"
 )
 
-const replayWindow = 8 * time.Second
+const (
+	replayWindow = 8 * time.Second
+	// replaysOnPage selects the rows of docs/benchmarks.md.
+	replaysOnPage = `^(lease-\d+|writes-(60|3)|semaphore|replica-\w+)/(holdfast|Redisson)|^lease-\d+/plain`
+)
 
 // planReplays returns the jobs that match run. A zero window means the default.
 func planReplays(run string, window time.Duration) ([]replayJob, error) {
@@ -49,10 +52,7 @@ func planReplays(run string, window time.Duration) ([]replayJob, error) {
 // compareReplays runs the jobs and writes the page's section on Redisson. If out is empty, it prints the table instead.
 func compareReplays(ctx context.Context, jobs []replayJob, out string) error {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // this process only relays; see compareNames
-	p := replayPage{
-		Redisson: redisson.Newest,
-		Time:     jobs[0].Window,
-	}
+	p := replayPage{Redisson: redisson.Newest}
 	for _, on := range []topology{oneServer, withReplica} {
 		own := slices.DeleteFunc(slices.Clone(jobs), func(j replayJob) bool { return mixes[j.Mix].topology != on })
 		if len(own) == 0 {
@@ -67,19 +67,7 @@ func compareReplays(ctx context.Context, jobs []replayJob, out string) error {
 			return err
 		}
 	}
-	return p.write(out)
-}
-
-// write writes the section to the folder out, or prints its table if out is empty.
-func (p replayPage) write(out string) error {
-	text, err := render(replayText, p)
-	if err != nil {
-		return err
-	}
-	if out == "" {
-		return printTables(os.Stdout, text)
-	}
-	return replaySection.write(out, text, nil)
+	return replaySection.publish(out, replayText, p)
 }
 
 // measure runs the jobs one after another, and adds their rows.
@@ -101,11 +89,10 @@ func (p *replayPage) measure(ctx context.Context, jobs []replayJob, d *deploymen
 	server := redis.NewClient(&redis.Options{Addr: serverAddr})
 	defer server.Close()
 	for _, j := range jobs {
-		fmt.Fprintln(os.Stderr, j.id())
 		j.URL = "redis://" + relayAddr
-		r, err := measureReplay(ctx, j, server, jvm)
+		r, err := p.Control.undisturbed(j.id(), func() (replayRow, error) { return measureReplay(ctx, j, server, jvm) })
 		if err != nil {
-			return fmt.Errorf("%s: %w", j.id(), err)
+			return err
 		}
 		if mixes[j.Mix].topology == withReplica {
 			p.ReplicaRuns = append(p.ReplicaRuns, r)

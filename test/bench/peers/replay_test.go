@@ -1,8 +1,6 @@
 package main
 
 import (
-	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -79,22 +77,10 @@ func TestReplayRowSeparatesReadsAndOmitsTheMargins(t *testing.T) {
 	require.Contains(t, string(text), "| holdfast | 0 % | - | - | 100 % | 2 | 2.98 | 7 |\n")
 }
 
-func TestReplaySectionIsWrittenAndKept(t *testing.T) {
-	dir := t.TempDir()
-	text, err := page{Contestants: contestants}.markdown()
+func TestReplayFlagSelects(t *testing.T) {
+	jobs, err := planReplays("lease-170/plain", 0)
 	require.NoError(t, err)
-	const rest = firstUntemplated + "other figures\n"
-	require.NoError(t, writePage(dir, []byte(string(text)+rest), nil))
-	jobs, err := planReplays("lease-170/plain", 100*time.Millisecond)
-	require.NoError(t, err)
-	row := newReplayRow(jobs[0], make([]redisson.Outcome, len(jobs[0].schedule().Requests)), 0)
-	require.NoError(t, replayPage{Runs: []replayRow{row}}.write(dir))
-	require.NoError(t, writePage(dir, text, nil))
-
-	text, err = os.ReadFile(filepath.Join(dir, pageFile))
-	require.NoError(t, err)
-	require.Contains(t, string(text), "\n| 170 with a lease | plain lock | ")
-	require.Contains(t, string(text), rest)
+	require.Equal(t, []replayJob{{Player: plainPlayer, Window: replayWindow}}, jobs)
 
 	_, err = planReplays("no such row", 0)
 	require.ErrorContains(t, err, "selects nothing")

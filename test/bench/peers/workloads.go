@@ -29,51 +29,48 @@ const (
 	acquisitions = "acquisitions" // not shown
 )
 
-// workload is a scenario that every contestant runs.
+// workload is a scenario on loopback.
 type workload struct {
-	title      string
-	clients    int // each has connections of its own, as if it were a process
-	goroutines int // of each client
-	held       time.Duration
-	run        func(ctx context.Context, w workload, locks []lockFunc, name string, t time.Duration) (figures, error)
-	shows      []string
-	isFree     bool  // no caller waits, so the contestants use openWhole
-	duel       *duel // nil if all lock libraries run it
-}
-
-// duel is holdfast and one rival, with a table of their own.
-type duel struct {
-	Title       string
-	Contestants []contestant
-}
-
-func (w workload) contestants() []contestant {
-	if w.duel != nil {
-		return w.duel.Contestants
-	}
-	return contestants
+	title       string
+	clients     int // each has connections of its own, as if it were a process
+	goroutines  int // of each client
+	held        time.Duration
+	run         func(ctx context.Context, w workload, locks []lockFunc, name string, t time.Duration) (figures, error)
+	shows       []string
+	isFree      bool // no caller waits, so the contestants use openWhole
+	contestants []contestant
+	turns       turns
 }
 
 // workloads are in the order of the page.
 var workloads = []workload{
-	{title: "one goroutine, free locks", clients: 1, goroutines: 1, isFree: true, run: useNewNames, shows: []string{rate}},
 	{
-		title: "64 goroutines, free locks", isFree: true,
-		clients: 1, goroutines: 64, run: useNewNames, shows: []string{rate, clientCPU, allocations, allocated},
+		title: "one goroutine, free locks", isFree: true, contestants: contestants, turns: shortTurns,
+		clients: 1, goroutines: 1, run: useNewNames, shows: []string{rate},
 	},
-	{title: "64 goroutines, one lock", clients: 1, goroutines: 64, run: compete, shows: []string{rate, commands}},
 	{
-		title:   "4 clients with 16 goroutines each, one lock, held for 1 ms",
+		title: "64 goroutines, free locks", isFree: true, contestants: contestants, turns: shortTurns,
+		clients: 1, goroutines: 64, run: useNewNames, shows: []string{rate, clientCPU, redisCPU, allocations, allocated},
+	},
+	{
+		title: "64 goroutines, free permits", isFree: true, contestants: permitContestants, turns: shortTurns,
+		clients: 1, goroutines: 64, run: useNewNames, shows: []string{rate},
+	},
+	{
+		title: "64 goroutines, a quota's Allow", contestants: quotaContestants, turns: shortTurns,
+		clients: 1, goroutines: 64, run: allowMany, shows: []string{rate},
+	},
+	{
+		title: "64 goroutines, one lock", contestants: contestants, turns: longTurns,
+		clients: 1, goroutines: 64, run: compete, shows: []string{rate, commands},
+	},
+	{
+		title: "4 clients with 16 goroutines each, one lock, held for 1 ms", contestants: contestants, turns: longTurns,
 		clients: 4, goroutines: 16, held: time.Millisecond, run: compete, shows: []string{rate, commands, longest},
 	},
-	{title: "hand-over to a client that waits", clients: 2, run: handOver, shows: []string{delay}},
 	{
-		title: "64 goroutines, free permits", isFree: true, duel: &permitDuel,
-		clients: 1, goroutines: 64, run: useNewNames, shows: []string{rate, allocations, redisCPU},
-	},
-	{
-		title: "Allow over 10,000 names in use, 64 goroutines", duel: &quotaDuel,
-		clients: 1, goroutines: 64, run: allowMany, shows: []string{rate, commands},
+		title: "handoff to a client that waits", contestants: contestants, turns: longTurns,
+		clients: 2, run: handOver, shows: []string{delay},
 	},
 }
 
@@ -187,8 +184,3 @@ func handOver(ctx context.Context, _ workload, locks []lockFunc, name string, t 
 }
 
 func ms(d time.Duration) float64 { return d.Seconds() * 1000 }
-
-func median(xs []float64) float64 {
-	sorted := slices.Sorted(slices.Values(xs))
-	return (sorted[(len(xs)-1)/2] + sorted[len(xs)/2]) / 2
-}
