@@ -99,7 +99,7 @@ func TestIncidents(t *testing.T) {
 	}
 }
 
-// later is by how much holdfast may be served later than go-redis.
+// testIncident fails if holdfast loses a hold, or is served more than later after go-redis.
 func testIncident(t *testing.T, d *deployment, strike incident, later time.Duration) {
 	const each = 8 // go-redis asks the nodes of a cluster in random order, so a fault may hit only a few clients
 	clients := slices.Concat(d.connect(t, control, each), d.connect(t, opened, each), d.connect(t, advised, each))

@@ -190,7 +190,7 @@ func TestHoldsSurviveTheFailoverOfAFrozenPrimary(t *testing.T) {
 		lease time.Duration
 		opts  []holdfast.Option
 	}{
-		// A client that waits for no replica has no replicaPause.
+		// A client that waits for no replica has no replicaPause. This lease is shorter than the manual's sum would need.
 		"sentinel/9s without replicas": {topology.Sentinel, 9 * time.Second, []holdfast.Option{holdfast.WithoutReplicas()}},
 		"sentinel/15s":                 {topology.Sentinel, shortestLease, nil},
 		"sentinel/30s":                 {topology.Sentinel, 30 * time.Second, nil},

@@ -25,7 +25,7 @@ const (
 	leftWarning   = "Shutdown has left holds to expire"
 )
 
-// unlockAtCancel is a holder that stops as soon as it is told to.
+// unlockAtCancel is a holder that stops as soon as its context is canceled.
 func unlockAtCancel(h *holdfast.Hold) {
 	context.AfterFunc(h.Context(), func() { _ = h.Unlock(h.Context()) }) // the tests check the error of Shutdown
 }

@@ -10,9 +10,9 @@
 //
 // Each prints its tables. With -out docs it rewrites its sections of docs/benchmarks.md instead.
 //
-// Each run has an empty server, and a new process unless it is Redisson's. Clients, relays and servers share the machine's processors.
-// Requests that arrive on their own schedule are a Poisson process, with the same seed for all libraries. The tests of a busy name on
-// loopback, with -load and with -fleet fail if a lock ever has two holders.
+// Each run has an empty server, and a new process except with Redisson and -cost. Clients, relays and servers share the machine's
+// processors. Requests that arrive on their own schedule are a Poisson process, with the same seed for all libraries. The tests of a busy
+// name on loopback, with -load and with -fleet fail if a lock, or a semaphore of up to 10 permits, ever has too many holders.
 //
 // A round trip is the median time of a PING through the idle link.
 //
@@ -24,9 +24,10 @@
 //   - "5 ms" is one of those two with waiters that poll every 5 ms, which shortens the handoff and costs more commands.
 //   - rueidislock has KeyMajority 1 and NoLoopTracking, as it advises for one server, and 1 s for a reply (TryNextAfter): waiters are
 //     notified, and the lease of 5 s is renewed.
-//   - The bare loop is no library. It shows what go-redis and Redis can do: SetNX without backoff, and a script that deletes the key if
+//   - The bare loop is not a library. It shows what go-redis and Redis can do: SetNX without backoff, and a script that deletes the key if
 //     the caller still owns it.
 //   - redis_rate has a connection for each goroutine on loopback, and a pool of 100 with -load, so that the pool isn't its bottleneck.
+//     The other libraries have their default pools, except with a new name for each request.
 //
 // # On loopback
 //
@@ -42,9 +43,12 @@
 //
 // # The control
 //
-// All other runs last for seconds, so they can't take turns. Beside each run, a timer measures how late the machine wakes a sleeping
-// goroutine. If it is over 0.5 ms late on average, the run is repeated. If three attempts are that late, which a load that saturates the
-// processors can cause by itself, the least late one counts. The result of a run never decides whether it counts.
+// The runs of -load, -replay and -fleet last for seconds. Beside each run, a timer measures how late the machine wakes a sleeping
+// goroutine. If it is over 0.5 ms late on average, or once over 50 ms late, the run is repeated. A load that saturates the processors makes
+// the timer late by itself, so the third attempt always counts, and the page names its row if the timer was still late. The result of a
+// run never decides whether it counts.
+//
+// The rows of a busy name and of fleets run three times, and the libraries alternate. The other rows run once.
 //
 // # A new name for each request
 //
@@ -78,14 +82,14 @@
 //
 // # Beside Redisson
 //
-// One seed fixes the time, client, kind and work of each request. A run counts the requests that arrive in 8 s, and the same load runs
-// for a second before and after them. It fails on any error but a timed-out wait. Shares are rounded down. Redis's CPU time covers the
-// whole run, including connecting, and is per offered request.
+// A relay delays every reply and message by 2 ms. One seed fixes the time, client, kind and work of each request. A run counts the
+// requests that arrive in 8 s, and the same load runs for a second before and after them. It fails on any error but a timed-out wait.
+// Shares are rounded down. Redis's CPU time covers the whole run, including connecting, and is per offered request.
 //
 // holdfast calls Do with Wait(time.Second), and Redisson calls tryLock with the same wait. The rows with a lease use a plain lock, with a
 // fixed lease of 10 s in both libraries. All other locks are renewed. The permits are those of a Semaphore and an RSemaphore. In the rows
-// "WithOwner", each request of holdfast has an explicit owner. With a replica, Redisson has useMasterSlaveServers, because it waits for no
-// replica with useSingleServer.
+// "WithOwner", each request of holdfast has an explicit owner. In the rows "plain lock", every request takes a renewed plain lock, even a
+// read. With a replica, Redisson has useMasterSlaveServers, because it waits for no replica with useSingleServer.
 //
 // The three clients are in one process, and each request has its own goroutine or thread. One JVM plays all of Redisson's rows for a
 // topology, after a warm-up of 3 s with each schedule. It is the Java peer of integration/redisson, which uses the C1 compiler and the
@@ -105,7 +109,8 @@
 // system time, as a share of one processor.
 //
 // In the test of recovery, 300 requests per second go to the clients in turn, and are served if their work ends within 200 ms. The
-// semaphore has no free permits for one second. Only requests that arrive between 1 s and 2 s after that are counted.
+// semaphore has no free permits for one second. Only requests that arrive between 1 s and 2 s after the permits are free again
+// are counted.
 //
 // # The cost of a free name
 //

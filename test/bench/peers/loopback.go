@@ -21,7 +21,7 @@ type turns struct {
 }
 
 var (
-	// shortTurns outrun the drift of a machine's speed, so that the turns of one round are comparable.
+	// shortTurns are over before the machine's speed has drifted, so the turns of one round are comparable.
 	shortTurns = turns{41, 150 * time.Millisecond}
 	// longTurns span several retries of a waiter that polls.
 	longTurns = turns{9, 800 * time.Millisecond}
@@ -45,7 +45,7 @@ func (p loopbackPlan) compare(ctx context.Context, out string) error {
 		return err
 	}
 	defer stop()
-	var table loopbackPage
+	table := loopbackPage{HasMedians: out == ""}
 	if table.Server, err = serverVersion(ctx, srv.Addr()); err != nil {
 		return err
 	}

@@ -13,6 +13,8 @@ type loopbackPage struct {
 	page
 	Rivals []contestant // those that have a ratio in any row
 	Rows   []loopbackRow
+	// HasMedians adds a table with the rivals' own figures. They depend on the machine's speed, so the page omits them.
+	HasMedians bool
 }
 
 // loopbackRow is one figure of one workload.
@@ -41,6 +43,9 @@ func (r loopbackRow) Ours() string {
 	}
 	return number(median(seriesOf(r.rounds[ours], r.Figure)))
 }
+
+// Of returns the rival's figure in each round.
+func (r loopbackRow) Of(rival contestant) series { return seriesOf(r.rounds[rival.Name], r.Figure) }
 
 // Ratio returns holdfast's figure divided by the rival's in each round. It is empty unless both have run.
 func (r loopbackRow) Ratio(rival contestant) (ratios series) {

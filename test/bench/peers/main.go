@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -12,7 +13,7 @@ import (
 
 func main() {
 	exitIfChild()
-	rounds := flag.Int("rounds", 0, "how often each row runs (default on loopback 41 for free names and otherwise 9; for a busy name of -load and for -fleet 3)")
+	rounds := flag.Int("rounds", 0, "how often each row runs (default on loopback 41 for free names and otherwise 9; for a busy name of -load and for -fleet 3); the rows that begin with names/ run once")
 	t := flag.Duration("time", 0, "how long a run lasts (default 150ms for free names and otherwise 800ms; with -load 1.5s for new names and otherwise 1s; with -replay 8s; with -fleet it grows with the clients)")
 	underLoad := flag.Bool("load", false, "measure served against offered rate through a delaying link")
 	replay := flag.Bool("replay", false, "play one schedule of requests with holdfast and with Redisson")
@@ -23,9 +24,14 @@ func main() {
 	out := flag.String("out", "", "the folder of benchmarks.md, whose sections it rewrites (default: print the tables)")
 	profile := flag.String("profile", "", "a folder for the client's CPU profile of each row on loopback; with -load, of each row that begins with names/")
 	flag.Parse()
-	if flag.NArg() > 0 || *rounds < 0 || *t < 0 || countTrue(*underLoad, *replay, *fleets, *cost) > 1 || *profile != "" && (*replay || *fleets || *cost) {
+	switch {
+	case flag.NArg() > 0 || *rounds < 0 || *t < 0 || countTrue(*underLoad, *replay, *fleets, *cost) > 1:
 		flag.Usage()
 		os.Exit(2)
+	case *rounds > 0 && (*replay || *cost):
+		exit(errors.New("the rows of -replay and -cost run once: omit -rounds, and repeat the command instead"))
+	case *profile != "" && (*replay || *fleets || *cost):
+		exit(errors.New("-profile applies only on loopback and with -load: omit it"))
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()

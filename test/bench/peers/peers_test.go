@@ -49,7 +49,7 @@ func TestEveryLibraryWorks(t *testing.T) {
 func TestSelectedWorkloadsRunAlone(t *testing.T) {
 	dir, read := copyOfPage(t)
 	require.NoError(t, loopbackPlan{run: "Allow", turns: turns{rounds: 1}}.compare(t.Context(), dir))
-	require.Regexp(t, `\| holdfast \| × redis_rate \|\n.*\n.*Allow \| `+rate+` \| [\d,.]+ \| [\d.]+ \|\n\n`, read())
+	require.Regexp(t, `\| holdfast \| × redis_rate \|\n.*\n.*Allow \| `+rate+` \| [\d,.]+ \| [\d.]+ \|\n.*`+commands+` \| 1 \| 1 \|\n\n`, read())
 	require.ErrorContains(t, loopbackPlan{run: "no such work"}.compare(t.Context(), ""), "selects nothing")
 }
 
@@ -73,7 +73,7 @@ func TestRatiosAreTakenWithinRounds(t *testing.T) {
 		}
 		return all
 	}
-	var p loopbackPage
+	p := loopbackPage{HasMedians: true}
 	p.add(workload{title: "a", contestants: contestants, shows: []string{rate}}, map[string][]figures{
 		ours: rounds(20, 40, 2000, 30, 9000), "redislock": rounds(10, 100, 1000, 20, 1000),
 	})
@@ -84,5 +84,10 @@ func TestRatiosAreTakenWithinRounds(t *testing.T) {
 |---|---|--:|--:|--:|
 | a | acquisitions per second | 40 | 2 (1.5–2) | - |
 | b | acquisitions per second | - | - | - |
+
+| work | figure | redislock | redis_rate |
+|---|---|--:|--:|
+| a | acquisitions per second | 100 (20–1,000) | - |
+| b | acquisitions per second | - | 5 |
 `)
 }

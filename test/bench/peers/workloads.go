@@ -54,11 +54,11 @@ var workloads = []workload{
 	},
 	{
 		title: "64 goroutines, free permits", isFree: true, contestants: permitContestants, turns: shortTurns,
-		clients: 1, goroutines: 64, run: useNewNames, shows: []string{rate},
+		clients: 1, goroutines: 64, run: useNewNames, shows: []string{rate, redisCPU, allocations},
 	},
 	{
 		title: "64 goroutines, a quota's Allow", contestants: quotaContestants, turns: shortTurns,
-		clients: 1, goroutines: 64, run: allowMany, shows: []string{rate},
+		clients: 1, goroutines: 64, run: allowMany, shows: []string{rate, commands},
 	},
 	{
 		title: "64 goroutines, one lock", contestants: contestants, turns: longTurns,
