@@ -2,8 +2,10 @@ package wire
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -28,15 +30,27 @@ func DropConnections(port int) (mend func() error, err error) {
 
 // HangDials drops the server's packets on new connections, so that no dial succeeds. Open connections work.
 func HangDials(port int) (mend func() error, err error) {
-	clients, err := clientPorts(port)
+	spare := func(clients []int) (rules []string) {
+		for _, client := range clients {
+			rules = append(rules, fmt.Sprintf("pref 5 to 127.0.0.1 ipproto tcp sport %d dport %d lookup local", port, client))
+		}
+		return rules
+	}
+	open, err := clientPorts(port)
 	if err != nil {
 		return nil, err
 	}
-	var rules []string
-	for _, client := range clients {
-		rules = append(rules, fmt.Sprintf("pref 5 to 127.0.0.1 ipproto tcp sport %d dport %d lookup local", port, client))
+	mendFirst, err := addRules(append(spare(open), fmt.Sprintf("pref 10 to 127.0.0.1 ipproto tcp sport %d blackhole", port)))
+	if err != nil {
+		return nil, err
 	}
-	return addRules(append(rules, fmt.Sprintf("pref 10 to 127.0.0.1 ipproto tcp sport %d blackhole", port)))
+	// A connection that was opened meanwhile would be dead, which is another fault.
+	late, err := clientPorts(port)
+	if err != nil {
+		return nil, errors.Join(err, mendFirst())
+	}
+	mendLate, err := addRules(spare(slices.DeleteFunc(late, func(client int) bool { return slices.Contains(open, client) })))
+	return func() error { return errors.Join(mendFirst(), mendLate()) }, err
 }
 
 // addRules adds routing rules in order, and returns a function that deletes them.
