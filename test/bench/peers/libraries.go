@@ -96,10 +96,9 @@ var contestants = []contestant{
 		openWhole: openWholeRueidislock,
 	},
 	{
-		Name:   "bare loop",
-		Module: "github.com/redis/go-redis/v9",
-		sends:  "set",
-		open:   openLoop,
+		Name:  "bare loop",
+		sends: "set",
+		open:  openLoop,
 	},
 }
 
