@@ -5,10 +5,10 @@
 #
 #   client     how the client's cost grows, and what a free lock costs (the default); BENCHTIME as for go test (1x)
 #   calls      every primitive and pattern, free and in use, also with a replica and TLS (3 minutes); RUN=single/Do, BENCHTIME (300ms)
-#   peers      beside other libraries, on loopback (4 minutes); ROUNDS (41), WINDOW=300ms
+#   peers      beside other libraries, on loopback (3 minutes); ROUNDS (41), WINDOW=300ms
 #   load       a new name for each request, and one busy name, through a link of 2 ms (6 minutes); WINDOW=5s, PROFILE=folder,
 #              and for the busy name ROUNDS (3)
-#   replay     one schedule of requests with holdfast and with Redisson, also with a replica (6 minutes); WINDOW=20s; needs a JDK and Maven
+#   replay     one schedule of requests with holdfast and with Redisson, also with a replica (7 minutes); WINDOW=20s; needs a JDK and Maven
 #   fleet      10, 100 and 500 clients on one name (7 minutes); ROUNDS (3), CLIENTS=10,100, WINDOW=1s
 #   cost       what a free name costs Redis and the client (1 minute); needs valgrind
 #   decay      a fleet's throughput in a long overload, in fake time
