@@ -111,6 +111,9 @@ func compareCosts(ctx context.Context, pattern, out string) error {
 			c.Name, (totals[1].Instructions - totals[0].Instructions) / calls, (totals[1].Allocations - totals[0].Allocations) / calls,
 		})
 	}
+	if len(p.Costs) == 0 {
+		return fmt.Errorf("%q selects nothing; match rows as in %q", pattern, "plain lock")
+	}
 	return costSection.publish(out, costText, p)
 }
 

@@ -46,7 +46,7 @@
 // The runs of -load, -replay and -fleet last for seconds. Beside each run, a timer measures how late the machine wakes a sleeping
 // goroutine. If it is over 0.5 ms late on average, or once over 50 ms late, the run is repeated. A load that saturates the processors makes
 // the timer late by itself, so the third attempt always counts, and the page names its row if the timer was still late. The result of a
-// run never decides whether it counts.
+// run never decides whether it counts. The timer is in the parent process, so it misses whatever stops only the client's process.
 //
 // The rows of a busy name and of fleets run three times, and the libraries alternate. The other rows run once.
 //
