@@ -18,6 +18,9 @@ import (
 // hook, up to dd-trace-go 2.12, cuts the text at its first space, and panics if there is none.
 type plainCommand struct{ redis.Cmd }
 
+// newPlainCommand isn't inlined, because its copy of the command would enlarge the frame of readWithRole; see doc.go.
+//
+//go:noinline
 func newPlainCommand(ctx context.Context, args ...any) *plainCommand {
 	return &plainCommand{*redis.NewCmd(ctx, args...)}
 }
