@@ -41,9 +41,9 @@ func (t *Transport) once(ctx context.Context, c *script.Call) script.Reply {
 	if err := t.checkClusterHooks(ctx, c); err != nil {
 		return script.Reply{SentAt: sentAt, Err: err, IsRejected: IsChangedKey(err)}
 	}
-	got := t.runOnPrimary(ctx, c, text, false)
-	if isNoScript(got.err) {
-		got = t.runWithSource(ctx, c, text, &got)
+	got := t.runOnPrimary(ctx, c, text, byHash)
+	for next := bySharedSource; next <= bySource && isNoScript(got.err); next++ {
+		got = t.runWithSource(ctx, c, text, next, &got)
 	}
 	took := time.Since(sentAt)
 	if t.admit(ctx, c, &got) && !c.Inline { // an inline caller retries
@@ -58,31 +58,30 @@ func (t *Transport) once(ctx context.Context, c *script.Call) script.Reply {
 
 // runWithSource retries a command with the script's source after NOSCRIPT. It is separate, and takes a pointer, to keep its
 // caller's frame small; see doc.go.
-func (t *Transport) runWithSource(ctx context.Context, c *script.Call, text script.Text, earlier *outcome) outcome {
-	return t.runOnPrimary(ctx, c, text, true).after(*earlier)
+func (t *Transport) runWithSource(ctx context.Context, c *script.Call, text script.Text, f form, earlier *outcome) outcome {
+	return t.runOnPrimary(ctx, c, text, f).after(*earlier)
 }
 
 // runWithWait repeats a grant that was sent before its server's replicas were counted. WAIT alone would not do, because it may
 // get another connection. The script is loaded with it, in case that connection leads to a new primary.
 func (t *Transport) runWithWait(ctx context.Context, c *script.Call, text script.Text) outcome {
-	got := t.runOnPrimary(ctx, c, text, true)
+	got := t.runOnPrimary(ctx, c, text, bySource)
 	t.admit(ctx, c, &got) // if the need has risen again, the reply says so
 	got.hasUnseenRun = true
 	return got
 }
 
-// runOnPrimary runs one command of a call, and fails if the server has only ever been a replica. With load it sends the
-// script's source.
-func (t *Transport) runOnPrimary(ctx context.Context, c *script.Call, text script.Text, load bool) outcome {
+// runOnPrimary runs one command of a call, and fails if the server has only ever been a replica.
+func (t *Transport) runOnPrimary(ctx context.Context, c *script.Call, text script.Text, f form) outcome {
 	if c.IsReadOnly && (t.knownRole() != roleHidden || t.readsFromReplicas()) {
-		return t.runAsRead(ctx, c, text, load)
+		return t.runAsRead(ctx, c, text, f)
 	}
 	if t.knownRole() == roleReplica {
 		if err := t.refuseReplica(ctx); err != nil {
 			return outcome{err: err}
 		}
 	}
-	got := t.send(ctx, c, text, load)
+	got := t.send(ctx, c, text, f)
 	// Another call may have found a replica while this one was in flight.
 	if known := t.knownRole(); got.err == nil && (known == roleUnknown || known == roleReplica) {
 		got.err = t.refuseReplica(ctx) // the script ran, possibly on a primary, so after an error the caller must undo it
@@ -91,10 +90,10 @@ func (t *Transport) runOnPrimary(ctx context.Context, c *script.Call, text scrip
 }
 
 // runAsRead sends a read-only script through Transport.read.
-func (t *Transport) runAsRead(ctx context.Context, c *script.Call, text script.Text, load bool) outcome {
+func (t *Transport) runAsRead(ctx context.Context, c *script.Call, text script.Text, f form) outcome {
 	ctx, cancel := t.sendContext(ctx)
 	defer cancel()
-	cmd := t.commandOf(ctx, c, text, load)
+	cmd := t.commandOf(ctx, c, text, f)
 	return result(cmd, t.read(ctx, c.Keys[0], cmd))
 }
 

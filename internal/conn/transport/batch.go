@@ -25,6 +25,7 @@ type batch struct {
 	isInline        bool // see script.Call.Inline
 	isAside         bool // no call waits for it, so its reply is no progress: a wakeup, or a question about a restart
 	isQuestion      bool // it asks about a restart; see awaitsReplyLocked
+	goesFirst       bool // it joins its queue at the front; see form
 	hasShortTimeout bool // see script.Runner.WithShortTimeout
 	// canceled, unless it is nil, is closed when the caller no longer wants its commands to be sent.
 	canceled <-chan struct{}

@@ -135,39 +135,3 @@ func TestBlockedPipelineReturnsTheHookError(t *testing.T) {
 		require.ErrorIs(t, reply.Err, open)
 	}
 }
-
-// noScriptServer replies NOSCRIPT to every pipelined EVALSHA.
-type noScriptServer struct{ *slowServer }
-
-func (f noScriptServer) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		if cmds[0].Name() == "eval" {
-			return f.slowServer.ProcessPipelineHook(next)(ctx, cmds)
-		}
-		for _, cmd := range cmds {
-			cmd.SetErr(reply("NOSCRIPT No matching script"))
-		}
-		return cmds[0].Err()
-	}
-}
-
-// A batch whose script isn't loaded doesn't take a connection for each of its calls.
-func TestBatchIsPipelinedAfterNoScript(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := &slowServer{release: make(chan struct{})}
-		rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:0"})
-		defer rdb.Close()
-		rdb.AddHook(noScriptServer{s})
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		var batch sync.WaitGroup
-		batch.Go(func() {
-			for _, reply := range New(rdb, Config{}).Batch(ctx, slices.Repeat([]script.Call{script.NewCall(echo, []string{"key"}, "1")}, 50), 0) {
-				assert.NoError(t, reply.Err)
-			}
-		})
-		assert.Equal(t, []int{50}, s.arrived())
-		close(s.release)
-		batch.Wait()
-	})
-}

@@ -81,7 +81,7 @@ func (t *Transport) checkClusterHooks(ctx context.Context, c *script.Call) error
 		ctx, cancel := t.sendContext(context.WithoutCancel(ctx))
 		defer cancel()
 		call := script.NewCall(hooksScript, []string{key}, "")
-		cmd := t.commandOf(ctx, &call, hooksScript.Text(false), true)
+		cmd := t.commandOf(ctx, &call, hooksScript.Text(false), bySource)
 		err := t.rdb.Process(ctx, cmd)
 		switch {
 		case cmd.refused() != nil:

@@ -95,7 +95,7 @@ func TestConnectionClosedInItsHandshakeIsNoClosedClient(t *testing.T) {
 func TestErrClosedOfWaitAfterAReplyIsALostReply(t *testing.T) {
 	t.Parallel()
 	tr := transportOn(t, redistest.Start(t).Client(t), Config{})
-	cmd := tr.commandOf(t.Context(), &increment, increment.Script.Text(false), true)
+	cmd := tr.commandOf(t.Context(), &increment, increment.Script.Text(false), bySource)
 	cmd.SetVal(int64(1))
 	wait := redis.NewIntCmd(t.Context(), "wait")
 	wait.SetErr(redis.ErrClosed)
@@ -241,7 +241,7 @@ func TestCollectedNodeIsNoClosedClient(t *testing.T) {
 	require.Contains(t, tr.loadPrimaries(ctx), successor.Addr())
 	require.NoError(t, collected.node.Close())
 
-	cmd := tr.commandOf(ctx, &increment, increment.Script.Text(false), true)
+	cmd := tr.commandOf(ctx, &increment, increment.Script.Text(false), bySource)
 	require.NoError(t, tr.sendBatch(ctx, collected, "n", &batch{needsNode: true, cmds: []redis.Cmder{cmd}}).outcomeOf(cmd).err)
 	require.Equal(t, "1", successor.Client(t).Get(ctx, "n").Val())
 

@@ -43,6 +43,8 @@ type command struct {
 	plainCommand
 	isGrant   func(val any) bool // see script.Call.Replicated
 	isNewHold bool
+	form      form
+	source    string // of its script
 	// These are set if the command has a writeCounter.
 	firstArg  *argument
 	keys      []string
@@ -72,12 +74,11 @@ func newCommand(ctx context.Context, args ...any) *command {
 // firstKeyArg is the index of the first key among the arguments of a script's command.
 const firstKeyArg = 3
 
-// commandOf builds the command for one attempt of c. With load it uses EVAL instead of EVALSHA, which also loads the
-// script after a NOSCRIPT error.
-func (t *Transport) commandOf(ctx context.Context, c *script.Call, text script.Text, load bool) *command {
+// commandOf builds the command for one attempt of c. With bySharedSource, its batch completes it.
+func (t *Transport) commandOf(ctx context.Context, c *script.Call, text script.Text, f form) *command {
 	texts := slices.AppendSeq(make([][]byte, 0, c.Args.Len()), c.Args.All())
 	args := append(make([]any, 0, firstKeyArg+len(c.Keys)+len(texts)), "evalsha", text.Hash, len(c.Keys))
-	if load {
+	if f == bySource {
 		args[0], args[1] = "eval", text.Source
 	}
 	for _, key := range c.Keys {
@@ -87,7 +88,7 @@ func (t *Transport) commandOf(ctx context.Context, c *script.Call, text script.T
 		args = append(args, (*argument)(&texts[i]))
 	}
 	cmd := newCommand(ctx, args...)
-	cmd.isGrant, cmd.isNewHold = c.IsGrant, c.IsNewHold
+	cmd.isGrant, cmd.isNewHold, cmd.form, cmd.source = c.IsGrant, c.IsNewHold, f, text.Source
 	if len(texts) > 0 && !c.IsReadOnly { // it doesn't matter how often a query runs
 		args[firstKeyArg+len(c.Keys)] = writeCounter{cmd}
 		cmd.firstArg = (*argument)(&texts[0])

@@ -18,7 +18,7 @@ import (
 func TestArgumentsPrintAsShortText(t *testing.T) {
 	t.Parallel()
 	call := script.NewCall(echo, []string{"key"}, "\xff\x00", 42, "\xfe", strings.Repeat("語", 1000))
-	args := new(Transport).commandOf(t.Context(), &call, echo.Text(false), false).Args()
+	args := new(Transport).commandOf(t.Context(), &call, echo.Text(false), byHash).Args()
 
 	require.Equal(t, "key", args[firstKeyArg])
 	require.Equal(t, "[ff00 42 fe "+strings.Repeat("語", 256/3)+"]", fmt.Sprint(args[firstKeyArg+1:]))
@@ -62,7 +62,7 @@ func TestRunsAreCounted(t *testing.T) {
 					}
 				})})
 				call := script.NewCall(echo, []string{"key"}, "text")
-				cmd := new(Transport).commandOf(t.Context(), &call, echo.Text(false), true)
+				cmd := new(Transport).commandOf(t.Context(), &call, echo.Text(false), bySource)
 				require.Contains(t, cmd.String(), "key text", "a hook can print it")
 				if how == "alone" {
 					cmd.SetErr(rdb.Process(t.Context(), cmd))

@@ -63,6 +63,7 @@
 //	transport.go, server.go        the state of a client and of one server
 //	batch.go, outcome.go           a batch, and the result of one of its commands
 //	command.go                     the proof that a command hasn't run
+//	source.go                      loading a script after NOSCRIPT
 //	query.go, node.go, info.go     plain commands as values; scans; INFO
 //	timeout.go, inline.go          the context of an attempt; commands on the caller's goroutine
 //	stall.go                       keeping TLS connections through a stall

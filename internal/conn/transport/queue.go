@@ -114,7 +114,11 @@ func (s *server) enqueue(b *batch) {
 	if b.ready == nil {
 		b.ready = make(chan struct{}, 1)
 	}
-	*queue = append(*queue, b)
+	place := len(*queue)
+	if place > 0 && b.goesFirst {
+		place, b.queuedAt = 0, (*queue)[0].queuedAt // the queue stays in order of age
+	}
+	*queue = slices.Insert(*queue, place, b)
 	s.dispatchLocked(now)
 }
 

@@ -64,7 +64,7 @@ func (t *Transport) sendRuleProbe(ctx context.Context, s *server, key string, ne
 // sendProbe writes next to key, and returns how many replicas acknowledge that within the timeout of r.
 func (t *Transport) sendProbe(ctx context.Context, s *server, key string, r *replication) (acks int, err error) {
 	call := script.NewCall(probeScript, []string{keys.Private(key, "probe")})
-	cmd := t.commandOf(ctx, &call, probeScript.Text(false), true)
+	cmd := t.commandOf(ctx, &call, probeScript.Text(false), bySource)
 	b := &batch{class: replicated, isUrgent: true, needsNode: true, key: key, cmds: []redis.Cmder{cmd}}
 	b.replication, r.isProbe = r, true
 	got := t.sendBatch(ctx, s, key, b).outcomeOf(cmd)

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/conn/script"
 )
 
-// send sends one command, alone or in a batch, and blocks until it has a result. With load it sends the script's source.
-func (t *Transport) send(ctx context.Context, c *script.Call, text script.Text, load bool) (got outcome) {
+// send sends one command, alone or in a batch, and blocks until it has a result.
+func (t *Transport) send(ctx context.Context, c *script.Call, text script.Text, f form) (got outcome) {
 	s, err := t.locate(ctx, c)
 	switch {
 	case err != nil:
@@ -26,15 +26,15 @@ func (t *Transport) send(ctx context.Context, c *script.Call, text script.Text, 
 			}
 		}()
 	}
-	got = t.sendTo(ctx, s, c, t.commandOf(ctx, c, text, load))
-	return t.followRedirection(ctx, s, c, text, load, &got)
+	got = t.sendTo(ctx, s, c, t.commandOf(ctx, c, text, f))
+	return t.followRedirection(ctx, s, c, text, f, &got)
 }
 
 // followRedirection sends the command of c to the node to which s has redirected it. Without a redirection it returns got.
 // It is separate, and takes a pointer, to keep its caller's frame small; see doc.go.
-func (t *Transport) followRedirection(ctx context.Context, s *server, c *script.Call, text script.Text, load bool, got *outcome) outcome {
+func (t *Transport) followRedirection(ctx context.Context, s *server, c *script.Call, text script.Text, f form, got *outcome) outcome {
 	if node, first := t.redirection(ctx, s, got.err); node != nil {
-		return t.sendTo(ctx, t.serverAt(node), c, t.commandOf(ctx, c, text, load), first...).after(*got)
+		return t.sendTo(ctx, t.serverAt(node), c, t.commandOf(ctx, c, text, f), first...).after(*got)
 	}
 	return *got
 }
@@ -80,7 +80,7 @@ func (t *Transport) batchOf(s *server, c *script.Call, cmd *command, first []red
 	b := t.spareBatches.Get()
 	*b = batch{class: s.classOf(c), isUrgent: hasOwnTimeout(c) || s.node == nil, isInline: c.Inline, hasShortTimeout: c.Timeout > 0, ready: b.ready}
 	b.cmds = append(append(b.own[:0], first...), cmd)
-	b.needsNode = len(first) > 0
+	b.needsNode, b.goesFirst = len(first) > 0, cmd.form == bySharedSource && !b.isUrgent
 	if c.IsGrant != nil {
 		b.key = c.Keys[0]
 	}
@@ -142,6 +142,7 @@ func (t *Transport) sendBatchOnce(ctx context.Context, s *server, b *batch) *bat
 	if len(b.followers) > 0 {
 		b.mergeFollowers()
 	}
+	b.addSharedSources()
 	t.write(ctx, s, b)
 	return b
 }

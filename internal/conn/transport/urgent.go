@@ -25,8 +25,8 @@ func (t *Transport) Batch(ctx context.Context, calls []script.Call, timeout time
 	}
 	servers := slices.Collect(maps.Keys(byServer))
 	task.Each(len(servers), len(servers), func(i int) error {
-		if unloaded := t.sendUrgently(ctx, servers[i], byServer[servers[i]], timeout, false); len(unloaded) > 0 {
-			t.sendUrgently(ctx, servers[i], unloaded, timeout, true)
+		for next, left := byHash, byServer[servers[i]]; len(left) > 0; next++ {
+			left = t.sendUrgently(ctx, servers[i], left, timeout, next)
 		}
 		return nil
 	})
@@ -40,9 +40,8 @@ type batched struct {
 	reply *script.Reply
 }
 
-// sendUrgently sends calls as one batch, and sets their replies. It returns those whose script the server lacks.
-// With load it sends the scripts' source.
-func (t *Transport) sendUrgently(ctx context.Context, s *server, calls []batched, timeout time.Duration, load bool) (unloaded []batched) {
+// sendUrgently sends calls as one batch, and sets their replies. It returns those whose script the server lacks, unless f is the last form.
+func (t *Transport) sendUrgently(ctx context.Context, s *server, calls []batched, timeout time.Duration, f form) (unloaded []batched) {
 	sentAt, b := time.Now(), &batch{class: s.classOf(calls[0].call), isUrgent: true, mayOpen: true, staysAtNode: true, timeout: timeout}
 	if limit := t.cfg.Timeouts.RenewalInQueue(timeout); limit > 0 {
 		queued, stop := context.WithTimeout(context.Background(), limit)
@@ -50,7 +49,7 @@ func (t *Transport) sendUrgently(ctx context.Context, s *server, calls []batched
 		b.canceled = queued.Done()
 	}
 	for _, c := range calls {
-		b.cmds = append(b.cmds, t.commandOf(ctx, c.call, c.text, load))
+		b.cmds = append(b.cmds, t.commandOf(ctx, c.call, c.text, f))
 		if c.call.IsGrant != nil || c.call.IsRecheck {
 			b.key = c.call.Keys[0]
 		}
@@ -59,7 +58,7 @@ func (t *Transport) sendUrgently(ctx context.Context, s *server, calls []batched
 	var resent []batched
 	for i, c := range calls {
 		switch got := b.outcomeOf(b.cmds[i].(*command)); {
-		case isNoScript(got.err) && !load:
+		case isNoScript(got.err) && f < bySource:
 			unloaded = append(unloaded, c)
 		case t.cluster != nil && hasReplyPrefix(got.err, "MOVED", "ASK"), t.admit(ctx, c.call, &got):
 			resent = append(resent, c)

@@ -1,0 +1,146 @@
+package transport
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfast-go/holdfast/internal/base/task"
+	"github.com/holdfast-go/holdfast/internal/conn/script"
+	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
+)
+
+// coldServer is a distant server whose script cache is empty. It replies to each command with its last argument.
+type coldServer struct {
+	*slowServer
+	isSharded bool // it is a proxy, with a server for each key
+
+	isLoaded         map[string]bool // by shard
+	sources, refused int
+}
+
+func (s *coldServer) ProcessHook(redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		return s.ProcessPipelineHook(nil)(ctx, []redis.Cmder{cmd})
+	}
+}
+
+func (s *coldServer) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(_ context.Context, cmds []redis.Cmder) error {
+		time.Sleep(50 * time.Millisecond)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.sizes = append(s.sizes, len(cmds))
+		for _, cmd := range cmds {
+			args, shard := cmd.Args(), ""
+			if s.isSharded {
+				shard = fmt.Sprint(args[firstKeyArg])
+			}
+			if cmd.Name() == "eval" {
+				s.isLoaded[shard] = true
+				s.sources++
+			}
+			if s.isLoaded[shard] {
+				cmd.(*command).SetVal(fmt.Sprint(args[len(args)-1]))
+			} else {
+				cmd.SetErr(reply("NOSCRIPT No matching script"))
+				s.refused++
+			}
+		}
+		return cmds[0].Err()
+	}
+}
+
+// sendAll sends the calls at once, and returns their replies.
+type sendAll func(context.Context, *Transport, []script.Call) []script.Reply
+
+func sendEach(ctx context.Context, tr *Transport, calls []script.Call) []script.Reply {
+	replies := make([]script.Reply, len(calls))
+	task.Each(len(calls), len(calls), func(i int) error {
+		replies[i] = tr.Once(ctx, calls[i])
+		return nil
+	})
+	return replies
+}
+
+func sendAsRenewals(ctx context.Context, tr *Transport, calls []script.Call) []script.Reply {
+	return tr.Batch(ctx, calls, redistest.Hang)
+}
+
+// echoAll sends n calls with different keys to a coldServer, and checks that each gets its own reply.
+func echoAll(t *testing.T, send sendAll, n int, isSharded bool) *coldServer {
+	t.Helper()
+	s := &coldServer{slowServer: new(slowServer), isSharded: isSharded, isLoaded: make(map[string]bool)}
+	synctest.Test(t, func(t *testing.T) {
+		rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:0"})
+		defer rdb.Close()
+		rdb.AddHook(s)
+		calls := make([]script.Call, n)
+		for i := range calls {
+			calls[i] = script.NewCall(echo, []string{fmt.Sprint("key", i)}, i)
+		}
+		for i, r := range send(t.Context(), New(opaque{rdb}, Config{}), calls) {
+			require.NoError(t, r.Err)
+			require.Equal(t, fmt.Sprint(i), r.Val)
+		}
+	})
+	return s
+}
+
+// Shutdown makes all holders release at once. With a source of 27 KB each, their releases would outlast its deadline.
+func TestBurstLoadsItsScriptEarlyAndRarely(t *testing.T) {
+	const n = 10_000
+	s := echoAll(t, sendEach, n, false)
+	assert.LessOrEqual(t, s.refused, 2*maxConns*usualBatchSize, "only the commands of two round trips are refused")
+	assert.LessOrEqual(t, s.sources, n/100)
+}
+
+// They don't take a connection each either.
+func TestRenewalsShareOneSource(t *testing.T) {
+	s := echoAll(t, sendAsRenewals, 50, false)
+	assert.Equal(t, []int{50, 50}, s.sizes)
+	assert.Equal(t, 1, s.sources)
+}
+
+func TestScriptReachesEveryServerBehindAProxy(t *testing.T) {
+	const n = 500
+	for name, send := range map[string]sendAll{"calls": sendEach, "renewals": sendAsRenewals} {
+		t.Run(name, func(t *testing.T) {
+			s := echoAll(t, send, n, true)
+			assert.Equal(t, n, s.sources)
+			assert.LessOrEqual(t, s.refused, 2*n, "the third attempt has its own source")
+		})
+	}
+}
+
+func TestEachCallRunsOnceAfterNoScript(t *testing.T) {
+	t.Parallel()
+	const n = 1000
+	decrement := script.NewCall(script.New("decrement", "return redis.call('DECRBY', KEYS[1], ARGV[1])"), []string{"m"}, "1")
+	var want []int64
+	for i := range int64(n) {
+		want = append(want, i+1, -i-1)
+	}
+	slices.Sort(want)
+	for name, send := range map[string]sendAll{"calls": sendEach, "renewals": sendAsRenewals} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			tr := transportOn(t, redistest.Start(t).Client(t), Config{})
+			var got []int64
+			for _, r := range send(t.Context(), tr, slices.Repeat([]script.Call{increment, decrement}, n)) {
+				require.NoError(t, r.Err)
+				require.False(t, r.Resent, "a missing lock would count as released")
+				got = append(got, r.Val.(int64))
+			}
+			slices.Sort(got)
+			require.Equal(t, want, got)
+		})
+	}
+}
