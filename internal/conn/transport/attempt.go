@@ -43,7 +43,7 @@ func (t *Transport) once(ctx context.Context, c *script.Call) script.Reply {
 	}
 	got := t.runOnPrimary(ctx, c, text, byHash)
 	for next := bySharedSource; next <= bySource && isNoScript(got.err); next++ {
-		got = t.runWithSource(ctx, c, text, next, &got)
+		got = t.runAfterNoScript(ctx, c, text, next, &got)
 	}
 	took := time.Since(sentAt)
 	if t.admit(ctx, c, &got) && !c.Inline { // an inline caller retries
@@ -56,9 +56,9 @@ func (t *Transport) once(ctx context.Context, c *script.Call) script.Reply {
 	return t.reply(ctx, c, sentAt, got)
 }
 
-// runWithSource retries a command with the script's source after NOSCRIPT. It is separate, and takes a pointer, to keep its
+// runAfterNoScript retries a command in the form f after NOSCRIPT. It is separate, and takes a pointer, to keep its
 // caller's frame small; see doc.go.
-func (t *Transport) runWithSource(ctx context.Context, c *script.Call, text script.Text, f form, earlier *outcome) outcome {
+func (t *Transport) runAfterNoScript(ctx context.Context, c *script.Call, text script.Text, f form, earlier *outcome) outcome {
 	return t.runOnPrimary(ctx, c, text, f).after(*earlier)
 }
 

@@ -49,7 +49,7 @@ type batch struct {
 	role        role           // what the HELLO of a batch of queries has said
 
 	route            route
-	queuedAt, sentAt time.Time
+	queuedAt, sentAt time.Time     // with goesFirst, queuedAt is that of the batch that it has overtaken
 	followers        []*batch      // whose commands it sends too
 	leader           *batch        // that has sent its commands, or nil
 	isQueued         bool          // it couldn't leave at once

@@ -132,7 +132,8 @@ func (s *server) openInBackgroundLocked(now time.Time, b *batch) {
 			return
 		}
 	}
-	if s.cfg.Tasks.Go(func() { s.open(b.class, b.timeout) }) {
+	forClass, timeout := b.class, b.timeout // b may be sent and reused before the goroutine runs
+	if s.cfg.Tasks.Go(func() { s.open(forClass, timeout) }) {
 		b.mayOpen = false
 		c.opening[b.class]++
 		c.opensBegun.Add(1)

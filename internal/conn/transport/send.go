@@ -80,7 +80,8 @@ func (t *Transport) batchOf(s *server, c *script.Call, cmd *command, first []red
 	b := t.spareBatches.Get()
 	*b = batch{class: s.classOf(c), isUrgent: hasOwnTimeout(c) || s.node == nil, isInline: c.Inline, hasShortTimeout: c.Timeout > 0, ready: b.ready}
 	b.cmds = append(append(b.own[:0], first...), cmd)
-	b.needsNode, b.goesFirst = len(first) > 0, cmd.form == bySharedSource && !b.isUrgent
+	b.needsNode = len(first) > 0
+	b.goesFirst = cmd.form == bySharedSource && !b.isUrgent
 	if c.IsGrant != nil {
 		b.key = c.Keys[0]
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -132,7 +133,8 @@ func TestEachCallRunsOnceAfterNoScript(t *testing.T) {
 	for name, send := range map[string]sendAll{"calls": sendEach, "renewals": sendAsRenewals} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			tr := transportOn(t, redistest.Start(t).Client(t), Config{})
+			rdb := redistest.Start(t).Client(t)
+			tr := transportOn(t, rdb, Config{})
 			var got []int64
 			for _, r := range send(t.Context(), tr, slices.Repeat([]script.Call{increment, decrement}, n)) {
 				require.NoError(t, r.Err)
@@ -141,6 +143,54 @@ func TestEachCallRunsOnceAfterNoScript(t *testing.T) {
 			}
 			slices.Sort(got)
 			require.Equal(t, want, got)
+			if name == "renewals" { // they are one batch
+				require.Contains(t, rdb.Info(t.Context(), "commandstats").Val(), "cmdstat_eval:calls=2,", "one source for each script")
+			}
 		})
 	}
+}
+
+// Otherwise each retry would hide a backlog, and let new work join it.
+func TestRetryAfterNoScriptKeepsTheAgeOfTheQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		slow := &slowServer{release: make(chan struct{})}
+		rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:0"})
+		defer rdb.Close()
+		rdb.AddHook(slow)
+		tr, call := New(opaque{rdb}, Config{}), script.NewCall(echo, []string{"key"}, "1")
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		defer close(slow.release)
+		send := func(f form) {
+			calls.Go(func() { assert.NoError(t, tr.send(t.Context(), &call, echo.Text(false), f).err) })
+		}
+		for range 2 * maxConns * usualBatchSize {
+			send(byHash)
+		}
+		time.Sleep(time.Second)
+		send(bySharedSource)
+		synctest.Wait()
+
+		s := tr.defaultServer
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		assert.True(t, s.batches.byClass[plain].waiting[0].goesFirst)
+		assert.True(t, s.isBackloggedLocked(time.Now(), plain))
+	})
+}
+
+// A retry can overtake the batch for which a connection is being opened. That batch is then a follower, and is reused.
+func TestConnectionIsCountedForTheClassThatAskedForIt(t *testing.T) {
+	t.Parallel()
+	tr := transportOn(t, redistest.Start(t).Client(t), Config{})
+	s, overtaken := tr.defaultServer, &batch{class: plain, mayOpen: true}
+	s.mu.Lock()
+	s.openInBackgroundLocked(time.Now(), overtaken)
+	*overtaken = batch{class: replicated}
+	s.mu.Unlock()
+
+	redistest.Eventually(t, func() bool { return s.conns.opensEnded.Load() == 1 }, "the connection is opened")
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	require.Zero(t, s.conns.opening)
 }
