@@ -63,9 +63,6 @@ func (fs *functions) add(f *lease.Function, hasMember func() bool, unless <-chan
 	if task.IsClosed(unless) {
 		return false
 	}
-	if fs.running == nil {
-		fs.running, fs.graces = make(functionSet), make(map[*lease.Function]bool)
-	}
 	if _, hasBegun := fs.running[f]; !hasBegun {
 		fs.running[f] = hasMember
 	}
@@ -181,9 +178,6 @@ func (fs *functions) shield(f *lease.Function) bool {
 	outer := fs.running.around(f.Origin())
 	if outer == nil {
 		return false
-	}
-	if fs.shielded == nil {
-		fs.shielded = make(map[*lease.Function][]*lease.Function)
 	}
 	fs.shielded[outer] = append(fs.shielded[outer], f)
 	return true

@@ -62,9 +62,6 @@ func (s *State) HoldBegan(h Hold) {
 	all := &s.holds
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	if all.byID == nil {
-		all.byID, all.byOwner = make(map[uint64]Hold), make(map[string]map[uint64]bool)
-	}
 	all.byID[h.ID] = h
 	if id := h.Origin.OwnerID(); id != "" {
 		if all.byOwner[id] == nil {

@@ -29,9 +29,6 @@ func (s *State) EndPermits(key string, n int64) {
 	if n == 0 {
 		return
 	}
-	if p.byKey == nil {
-		p.byKey = make(map[string]int64)
-	}
 	if p.byKey[key] == 0 && len(p.byKey) >= maxPlainNames {
 		for other := range p.byKey { // any one
 			delete(p.byKey, other)

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/engine/lease"
 )
 
 // Config configures a State.
@@ -39,7 +41,12 @@ type State struct {
 
 // New returns the state of a running client.
 func New(cfg Config) *State {
-	s := &State{cfg: cfg}
+	s := &State{
+		cfg:       cfg,
+		functions: functions{running: functionSet{}, graces: map[*lease.Function]bool{}, shielded: map[*lease.Function][]*lease.Function{}},
+		holds:     holds{byID: map[uint64]Hold{}, byOwner: map[string]map[uint64]bool{}},
+		permits:   plainPermits{byKey: map[string]int64{}},
+	}
 	s.Stopped, s.stop = newSignal()
 	s.Canceled, s.cancel = newSignal()
 	s.Closed, s.close = newSignal()
