@@ -7,7 +7,7 @@ import "slices"
 //
 // A source can have 70 times the size of its command, and thousands of releases can find their script missing at once. So the
 // retries in a batch share one source. They also go to the front of the queue, so that the commands behind them find the script.
-// The retries of queries don't, because a gate keeps their queue short.
+// Those of the class readOnly don't, because a gate keeps their queue short, and nor do urgent ones.
 type form uint8
 
 const (
