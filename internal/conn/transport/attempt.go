@@ -42,9 +42,7 @@ func (t *Transport) once(ctx context.Context, c *script.Call) script.Reply {
 		return script.Reply{SentAt: sentAt, Err: err, IsRejected: IsChangedKey(err)}
 	}
 	got := t.runOnPrimary(ctx, c, text, byHash)
-	for next := bySharedSource; next <= bySource && isNoScript(got.err); next++ {
-		got = t.runAfterNoScript(ctx, c, text, next, &got)
-	}
+	t.retryAfterNoScript(ctx, c, text, &got)
 	took := time.Since(sentAt)
 	if t.admit(ctx, c, &got) && !c.Inline { // an inline caller retries
 		got = t.runWithWait(ctx, c, text)
@@ -56,16 +54,19 @@ func (t *Transport) once(ctx context.Context, c *script.Call) script.Reply {
 	return t.reply(ctx, c, sentAt, got)
 }
 
-// runAfterNoScript retries a command in the form f after NOSCRIPT. It is separate, and takes a pointer, to keep its
-// caller's frame small; see doc.go.
-func (t *Transport) runAfterNoScript(ctx context.Context, c *script.Call, text script.Text, f form, earlier *outcome) outcome {
-	return t.runOnPrimary(ctx, c, text, f).after(*earlier)
+// retryAfterNoScript sends a command in its further forms for as long as got is NOSCRIPT, and updates got. It takes a pointer to keep
+// its caller's frame small; see doc.go.
+func (t *Transport) retryAfterNoScript(ctx context.Context, c *script.Call, text script.Text, got *outcome) {
+	for next := bySharedSource; next <= bySource && isNoScript(got.err); next++ {
+		*got = t.runOnPrimary(ctx, c, text, next).after(*got)
+	}
 }
 
 // runWithWait repeats a grant that was sent before its server's replicas were counted. WAIT alone would not do, because it may
-// get another connection. The script is loaded with it, in case that connection leads to a new primary.
+// get another connection. That connection may lead to a new primary, which lacks the script.
 func (t *Transport) runWithWait(ctx context.Context, c *script.Call, text script.Text) outcome {
-	got := t.runOnPrimary(ctx, c, text, bySource)
+	got := t.runOnPrimary(ctx, c, text, byHash)
+	t.retryAfterNoScript(ctx, c, text, &got)
 	t.admit(ctx, c, &got) // if the need has risen again, the reply says so
 	got.hasUnseenRun = true
 	return got

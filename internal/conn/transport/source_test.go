@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,6 +17,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/base/task"
 	"github.com/holdfast-go/holdfast/internal/conn/script"
+	"github.com/holdfast-go/holdfast/internal/testkit/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/testkit/redistest"
 )
 
@@ -193,4 +196,34 @@ func TestConnectionIsCountedForTheClassThatAskedForIt(t *testing.T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	require.Zero(t, s.conns.opening)
+}
+
+// A new client repeats all grants that it has sent before it counted the replicas.
+func TestGrantThatIsRepeatedWithWaitSendsItsSourceOnlyAfterNoScript(t *testing.T) {
+	t.Parallel()
+	for name, wantSources := range map[string]int{"same server": 0, "new primary": 1} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server, source := redistest.Start(t), increment.Script.Source()
+			server.StartReplica(t)
+			require.NoError(t, server.Client(t).ScriptLoad(t.Context(), source).Err())
+			proxy := faultproxy.New(t, server.Addr())
+			var hashes, sources atomic.Int32
+			lacksScript := func(cmd []string) bool {
+				if cmd[0] == "eval" && strings.HasPrefix(source, cmd[1]) {
+					sources.Add(1)
+				}
+				return cmd[0] == "evalsha" && hashes.Add(1) == 2 && wantSources > 0
+			}
+			proxy.Add(faultproxy.Rule{Match: lacksScript, Do: faultproxy.Refusal("NOSCRIPT No matching script")})
+			rdb := server.Client(t, func(o *redis.Options) { o.Addr = proxy.Addr() })
+			cfg := Config{Replicas: Replicas{Mode: KnownReplicas, Timeout: redistest.Hang}}
+
+			r := transportOn(t, rdb, cfg).Once(t.Context(), increment.Replicated(func(any) bool { return true }))
+			require.EqualValues(t, 2, r.Val, "it has run twice; %v", r.Err)
+			require.True(t, r.Resent)
+			require.EqualValues(t, wantSources, sources.Load())
+			require.EqualValues(t, 2, hashes.Load())
+		})
+	}
 }
