@@ -3,8 +3,8 @@ module github.com/holdfast-go/holdfast/fence
 go 1.27.0
 
 require (
-	github.com/holdfast-go/holdfast v0.0.0-20270110004105-93ca8d0c552d
-	github.com/holdfast-go/holdfast/holdfasttest v0.0.0-20270110004105-93ca8d0c552d
+	github.com/holdfast-go/holdfast v0.0.0-20270110070306-8b8d04002b4b
+	github.com/holdfast-go/holdfast/holdfasttest v0.0.0-20270110070306-8b8d04002b4b
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/stretchr/testify v1.12.1
 	modernc.org/sqlite v1.64.0

@@ -5,8 +5,8 @@ go 1.27.0
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
 	github.com/google/uuid v1.6.0
-	github.com/holdfast-go/holdfast v0.0.0-20270110004105-93ca8d0c552d
-	github.com/holdfast-go/holdfast/holdfasttest v0.0.0-20270110004105-93ca8d0c552d
+	github.com/holdfast-go/holdfast v0.0.0-20270110070306-8b8d04002b4b
+	github.com/holdfast-go/holdfast/holdfasttest v0.0.0-20270110070306-8b8d04002b4b
 	github.com/netresearch/go-cron v0.19.0
 	github.com/robfig/cron/v3 v3.0.1
 	github.com/stretchr/testify v1.12.1
