@@ -208,22 +208,26 @@ func TestGrantThatIsRepeatedWithWaitSendsItsSourceOnlyAfterNoScript(t *testing.T
 			server.StartReplica(t)
 			require.NoError(t, server.Client(t).ScriptLoad(t.Context(), source).Err())
 			proxy := faultproxy.New(t, server.Addr())
-			var hashes, sources atomic.Int32
+			var hashes, sources, waits atomic.Int32
 			lacksScript := func(cmd []string) bool {
 				if cmd[0] == "eval" && strings.HasPrefix(source, cmd[1]) {
 					sources.Add(1)
+				}
+				if cmd[0] == "wait" {
+					waits.Add(1)
 				}
 				return cmd[0] == "evalsha" && hashes.Add(1) == 2 && wantSources > 0
 			}
 			proxy.Add(faultproxy.Rule{Match: lacksScript, Do: faultproxy.Refusal("NOSCRIPT No matching script")})
 			rdb := server.Client(t, func(o *redis.Options) { o.Addr = proxy.Addr() })
-			cfg := Config{Replicas: Replicas{Mode: KnownReplicas, Timeout: redistest.Hang}}
+			cfg := Config{Replicas: Replicas{Mode: KnownReplicas}}
 
 			r := transportOn(t, rdb, cfg).Once(t.Context(), increment.Replicated(func(any) bool { return true }))
 			require.EqualValues(t, 2, r.Val, "it has run twice; %v", r.Err)
 			require.True(t, r.Resent)
 			require.EqualValues(t, wantSources, sources.Load())
 			require.EqualValues(t, 2, hashes.Load())
+			require.GreaterOrEqual(t, int(waits.Load()), 1+wantSources, "each repeat has a WAIT")
 		})
 	}
 }
